@@ -2,35 +2,27 @@
 # The lock files cover only the version in .python-version.
 CHECK_VERSION := -c 'import sys; sys.exit(sys.version_info[:2] != (3, 14))'
 PYTHON ?= $(shell for p in python3 python3.14; do $$p $(CHECK_VERSION) 2>/dev/null && echo $$p && break; done)
-# Two optional solvers have wheels only for older versions, so they get a virtual environment of their own.
-CHECK_SOLVER_VERSION := -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 14))'
-SOLVER_PYTHON ?= $(shell for p in python3.13 python3.12 python3.11 /usr/bin/python3; do \
-                   $$p $(CHECK_SOLVER_VERSION) 2>/dev/null && echo $$p && break; done)
 VENV ?= .venv
 BIN := $(VENV)/bin
 READY := $(VENV)/.ready
-SOLVERS := $(VENV)/solvers
+TEST_READY := $(VENV)/.test-ready
 
 # Always cache bytecode: these commands start many Python processes.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo docs compiled test test-core test-all test-busy test-cluster cluster-programs test-slice test-long test-vendor test-talos crash-matrix lab bench incidents fuzz lint lint-platforms lock wheel wheel-check clean
+.PHONY: demo docs test test-core test-all test-busy test-cluster cluster-programs test-slice test-long test-vendor test-talos crash-matrix lab bench incidents fuzz lint lint-platforms lock wheel wheel-check masking-accuracy clean
 
 # --no-compile: most installed modules are never imported.
-PIP = $(BIN)/python -m pip --python $(1)/bin/python install --quiet --disable-pip-version-check --no-compile --no-deps
+PIP = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps
 # uv does not read pip's settings, so pass on the package index that pip is configured to use.
 PIP_INDEX = $${PIP_INDEX_URL:-$$($(BIN)/python -m pip config get global.index-url 2>/dev/null)}
 WITH_INDEX = UV_INDEX_URL="$${UV_INDEX_URL:-$(PIP_INDEX)}"
-UV = $(WITH_INDEX) $(BIN)/uv pip install --quiet --python $(1)/bin/python --no-deps
-LOCK_FILES := locks/installer.txt locks/dev.txt locks/counting.txt locks/solver-build.txt locks/compare.txt
+UV = $(WITH_INDEX) $(BIN)/uv pip install --quiet --python $(BIN)/python --no-deps
+LOCK_FILES := locks/installer.txt locks/dev.txt
 
-# Install the packages $(2) into the environment $(1) with uv, or with pip if uv fails. Both check the hashes.
+# Install the packages $(1) with uv, or with pip if uv fails. Both check the hashes.
 # To use only pip: make UV=false.
-install = { $(UV) $(2) 2>$(VENV)/uv.log || { echo "using pip instead of uv; see $(VENV)/uv.log" >&2; $(PIP) $(2); }; }
-
-# Install a solver that some platforms lack. A hash mismatch still fails the build.
-optional = $(call install,$(SOLVERS),--no-build-isolation --require-hashes -r locks/$(1).txt) 2>$(VENV)/$(1).log || \
-	  { ! grep -q 'DO NOT MATCH THE HASHES' $(VENV)/$(1).log || { cat $(VENV)/$(1).log >&2; exit 1; }; false; }
+install = { $(UV) $(1) 2>$(VENV)/uv.log || { echo "using pip instead of uv; see $(VENV)/uv.log" >&2; $(PIP) $(1); }; }
 
 $(READY): pyproject.toml $(LOCK_FILES)
 	@test -n "$(PYTHON)" && $(PYTHON) $(CHECK_VERSION) || \
@@ -39,16 +31,15 @@ $(READY): pyproject.toml $(LOCK_FILES)
 	  { echo "$(VENV) has another version of Python than 3.14; delete that folder and run make again"; exit 2; }
 	@echo "installing meshlab into $(VENV) (once)"
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
-	@$(call PIP,$(VENV)) -r locks/installer.txt
-	@$(call install,$(VENV),--require-hashes -r locks/dev.txt)
-	@$(call install,$(VENV),--no-build-isolation --editable .)
-	@test -z "$(SOLVER_PYTHON)" || $(SOLVER_PYTHON) -m venv --without-pip $(SOLVERS)
-	@$(call optional,solver-build) || true
-	@$(call optional,counting) || \
-	  echo "no model counter for this machine (optional; needs Python 3.11 to 3.13; only for very large fault trees)"
-	@$(call optional,compare) || \
-	  echo "no CUDD for this machine (optional; needs Python 3.11 to 3.13; only for two tests and one benchmark)"
+	@$(PIP) -r locks/installer.txt
+	@$(call install,--require-hashes -r locks/dev.txt)
+	@$(call install,--no-build-isolation --editable .)
 	@touch $@
+
+# After a failed download, the other tests still run, and the next run tries again.
+$(TEST_READY): $(READY) scripts/install_kubectl.py
+	@$(BIN)/python scripts/install_kubectl.py && touch $@ || \
+	  echo "kubectl could not be installed from conda-forge; the tests that need it fail unless it is on PATH"
 
 demo: $(READY)
 	@$(BIN)/meshlab demo
@@ -63,42 +54,38 @@ WORKERS = 4
 SLOWEST ?= 5
 PYTEST = $(BIN)/python -m pytest -q -n $(WORKERS) --dist loadfile --no-loadscope-reorder --durations=$(SLOWEST) $(ONLY)
 
-# Compile the largest kernel ahead of the tests. CI does this while it installs other programs.
-compiled: $(READY)
-	@$(BIN)/python -c 'from meshlab.simulate.raft_groups.failovers import warm_up_kernel; warm_up_kernel()'
-
 # Quick tests seldom wait, and every worker collects the whole suite. With more cores: make test WORKERS=4.
 ifeq ($(WHICH),$(QUICK))
 test: WORKERS = 2
 endif
-test: $(READY)
+test: $(TEST_READY)
 	@$(PYTEST) -m "$(WHICH)"
 
 # The tests of the twelve calls in docs/core.md, including their long tests.
 CORE_TESTS := design_check cluster_results chain_table chain_answers own_cluster project cluster_edits \
   bind plan_and_run status_chains status_problems load_incident
 test-core: WORKERS = 2
-test-core: $(READY)
+test-core: $(TEST_READY)
 	@$(PYTEST) -m "not nightly and not vendor and not embedded" $(CORE_TESTS:%=tests/api/test_%.py)
 
 # Run with four busy loops per CPU, to find tests that depend on host speed.
-test-busy: $(READY)
+test-busy: $(TEST_READY)
 	@$(BIN)/python scripts/busy.py $(PYTEST) -m "$(WHICH)"
 
 # Kill the runner around every side effect, and run 1,000 random schedules. Takes hours; `make test-long` runs a sample.
-crash-matrix: $(READY)
+crash-matrix: $(TEST_READY)
 	@MESHLAB_CRASHES=all $(BIN)/python -m pytest -q -n 2 tests/provision/systems/aws/test_crash_matrix.py tests/provision/systems/aws/test_crash_schedules.py \
 	  tests/provision/e2e/test_crash_lifecycle.py tests/provision/guard/test_maintenance_sequences.py
 	@MESHLAB_CRASHES=all $(BIN)/python -m pytest -q tests/provision/e2e/test_breakages.py tests/provision/systems/vault/test_vault_kms_migration.py
 
 # End-to-end tests: bring-up and destroy, notebooks in a browser, installation, and every script and benchmark.
-test-long: $(READY)
+test-long: $(TEST_READY)
 	@$(PYTEST) -m "long or (nightly and not vendor)"
 
 # Tests on real kubelets (docs/contributing.md). They need root, and download their programs into build/cluster.
 # Each worker starts a cluster. They run apart from the other tests, because a worker moves into its cluster's network.
 CLUSTER_WHICH ?= not nightly
-test-cluster: $(READY)
+test-cluster: $(TEST_READY)
 	@$(BIN)/python -m pytest -q -n 3 --dist loadscope --no-loadscope-reorder --durations=$(SLOWEST) \
 	  -m "$(CLUSTER_WHICH)" $(or $(ONLY),tests/cluster)
 
@@ -107,16 +94,16 @@ cluster-programs: $(READY)
 	@PYTHONPATH=tests $(BIN)/python -c 'from support.real_cluster.programs import install; install()'
 
 # The slice of the nightly tests that this commit selects. SLICE is passed to the script: a slice's name, --list or --all.
-test-slice: $(READY)
+test-slice: $(TEST_READY)
 	@$(BIN)/python scripts/nightly_slice.py $(SLICE)
 
 # Check generated configuration and the emulators against the vendors' programs, which tests/support/needs.py lists:
 # make test-vendor MESHLAB_TALOSCTL=/path/to/talosctl.
-test-vendor: $(READY)
+test-vendor: $(TEST_READY)
 	@PATH="$$PATH$(if $(MESHLAB_VENDOR_BIN),:$(MESHLAB_VENDOR_BIN))" $(PYTEST) -m vendor
 
 # Every test, including nightly and vendor tests. Run it before a release.
-test-all: $(READY)
+test-all: $(TEST_READY)
 	@status=0; $(PYTEST) -m "not vendor" || status=$$?; $(MAKE) --no-print-directory -k test-vendor test-cluster CLUSTER_WHICH= && exit $$status
 
 # WIPES the machines in SPEC, after listing their disks and asking for consent (docs/bring-up.md).
@@ -130,7 +117,7 @@ docs: $(READY)
 lab: $(READY)
 	@$(BIN)/meshlab lab
 
-bench: $(READY)
+bench: $(TEST_READY)
 	@$(BIN)/python benchmarks
 
 # Reanalyze incidents saved with `meshlab incident keep`, and print the old and new rank. KEPT names another folder.
@@ -167,6 +154,10 @@ wheel: $(READY)
 # CHECK is passed to the script: make wheel-check CHECK="--lowest jobs".
 wheel-check: $(READY)
 	@$(WITH_INDEX) $(BIN)/python scripts/wheel_check.py $(CHECK)
+
+# Let gitleaks judge the masking of secrets. Needs Go and its module proxy.
+masking-accuracy: $(READY)
+	$(BIN)/python scripts/masking_accuracy.py
 
 clean:
 	rm -rf $(VENV) out build .mypy_cache .pytest_cache .ruff_cache .hypothesis

@@ -13,5 +13,7 @@ dependencies:
   - kubernetes-server>=1.34
   - talosctl>=1.12
   - vault>=2.0
+  # The tests run kubectl.
+  - kubernetes-client>=1.34
   - pip:
       - -r locks/dev.txt

@@ -1,7 +1,7 @@
 """Run each benchmark in a separate process, then print a table comparing meshlab with the baselines.
 
 python benchmarks                 # all benchmarks; takes minutes
-python benchmarks des raft        # only these
+python benchmarks mesh raft       # only these
 python benchmarks --small         # quick smoke test; the timings are meaningless
 """
 

@@ -21,9 +21,9 @@ from pathlib import Path
 import numpy as np
 from common import Document, Row, parse_options, print_results, time_best_of
 
+from meshlab.capacity.usage.series import read_series
+from meshlab.capacity.usage.trend import Values, fit_load_trend, fit_trend
 from meshlab.model.inputs import Trend
-from meshlab.planning.usage.series import read_series
-from meshlab.planning.usage.trend import Values, fit_load_trend, fit_trend
 
 DAY = 86_400.0
 KINDS = ("linear", "daily", "weekly", "gaps", "drifting", "step", "sawtooth", "threshold-sawtooth")

@@ -8,11 +8,10 @@ agree. Target: 200,000 samples per second.
 of memory use for every node and workload. Their CPU time includes start-up and reading the files. It is compared with
 that of the N+1 table alone, on the loaded cluster. Targets at 600 workers: 3, 8 and 8 times the table, within 1 GiB.
 
-`--date` times only the N+1 date at 30 % growth a year, including the loading of its kernel. Target: 5,000 workers take
-at most 12 times as long as 600, within 1.5 GiB. `--first SPEC` times `capacity` and the first answers of the capacity
-notebook with an empty kernel cache and with yours. Target: at most twice as long.
+`--date` times only the N+1 date at 30 % growth a year. Target: 5,000 workers take at most 12 times as long as 600,
+within 1.5 GiB.
 
-Reports CPU time, which is also meaningful on a busy machine. `--small` uses 2,000 samples and 6 workers.
+Reports CPU time, which is also meaningful on a busy machine. `--small` uses 2,000 samples, 6 workers and one command.
 """
 
 from __future__ import annotations
@@ -35,15 +34,16 @@ import yaml
 from common import Document, Row, parse_options, print_results, time_best_of
 
 import meshlab
+from meshlab.capacity.forecast.fits import get_data_disk_bytes
 from meshlab.model import Topology
-from meshlab.model.scheduling import n_plus_one, place
-from meshlab.model.spec import reference
+from meshlab.model.reference_date import today
+from meshlab.model.scheduling import place
 from meshlab.model.tables.clients import RowSelector, build_row_selector
 from meshlab.model.tables.loading import UNIT_SCALE, RangeRow, WorkloadRowKey, load_growth_table
-from meshlab.planning.capacity import forecast
-from meshlab.planning.capacity.fits import get_data_disk_bytes
-from meshlab.planning.capacity.projection import n_plus_one_date
-from meshlab.planning.reference_date import today
+
+sys.path.insert(0, str(Path(__file__).parents[1] / "tests"))
+from support.forecasts import forecast, n_plus_one_date
+from support.losses import n_plus_one
 
 SAMPLES = 200_000
 BASELINE_SAMPLES = 5_000
@@ -53,14 +53,10 @@ SMALL_BASELINE_SAMPLES = 500
 MEDIAN_TOLERANCE = {False: 0.06, True: 0.25}
 """Keyed by `--small`. The largest standard error of a median is 1.5 % with 5,000 samples and 5 % with 500."""
 LAST_SAMPLE = date(2026, 12, 30)
-MINIMUMS = {"solana": (24, 256e9), "ethereum": (8, 22 * 2**30), "tron": (8, 16e9)}
-"""The vendors' minimum threads and memory, from which a chain's demand grows."""
+MINIMUMS = {"solana": (32, 256e9), "ethereum": (8, 22 * 2**30), "tron": (8, 16e9)}
+"""The vendors' minimum threads and memory, from which a chain's demand grows. Solana's are an RPC node's."""
 HISTORY_DAYS = 30
 GROWTH_TABLE = "workload,quantity,value,unit\n*,memory-growth,30,%/year\n*,cores-growth,30,%/year\n"
-NOTEBOOK_ANSWERS = (
-    "import meshlab; today = meshlab.starter(); sizing = today.size_workers(); print(sizing, today.rightsize()); "
-    "print(meshlab.compare({'today': today, 'fixed': sizing.fixed}))"
-)
 MAXRSS_PER_MIB = 2**20 if sys.platform == "darwin" else 2**10
 TARGET_RATIOS = {"capacity": 3, "explore": 8, "report": 8}
 
@@ -141,7 +137,8 @@ def measure(small: bool) -> list[Document]:
     samples, baseline_samples = (
         (SMALL_SAMPLES, SMALL_BASELINE_SAMPLES) if small else (SAMPLES, BASELINE_SAMPLES)
     )
-    cluster = reference()
+    # On its own machine, Solana is short of cores already, which leaves no date to compare.
+    cluster = meshlab.load("reference").update("worker-1", cores=48).topology
     table = load_growth_table()
     forecast(cluster, samples=1_000)
     cpu, wall, forecasts = time_best_of(lambda: forecast(cluster, samples=samples), REPEATS)
@@ -312,52 +309,31 @@ def measure_date(workers: int, growth: Path) -> Document:
     return {"benchmark": f"capacity-date-{workers}", "rows": [row]}
 
 
-def measure_first_answers(spec: str, growth: Path) -> Document:
-    """Time new processes with an empty kernel cache, and with the user's."""
-
-    def run(arguments: Sequence[str], **environment: str) -> float:
-        start_s = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
-        subprocess.check_output([sys.executable, *arguments], env=os.environ | environment)
-        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - start_s
-
-    rows = []
-    for name, arguments in {
-        "capacity": ["-m", "meshlab", "capacity", spec, "--growth", str(growth)],
-        "notebook": ["-c", NOTEBOOK_ANSWERS],
-    }.items():
-        with tempfile.TemporaryDirectory() as empty_cache:
-            first_s = run(arguments, NUMBA_CACHE_DIR=empty_cache)
-        rows.append(Row(f"{name}, empty cache", first_s, None, "s", note=f"later: {run(arguments):.1f} s"))
-    return {"benchmark": "capacity-first", "rows": rows}
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--workers", type=int, help="time only the commands, at this size (default: 600)")
-    parser.add_argument("--commands", nargs="+", choices=list(TARGET_RATIOS), default=list(TARGET_RATIOS))
+    parser.add_argument("--commands", nargs="+", choices=list(TARGET_RATIOS), help="default: all")
     parser.add_argument("--runs", type=int, default=2, help="runs of each command, of which the best counts")
     parser.add_argument("--write", type=Path, metavar="FOLDER", help="only write the spec and its usage")
     parser.add_argument("--date", action="store_true", help="time only the N+1 date")
-    parser.add_argument("--first", metavar="SPEC", help="time only the first answers")
     args = parse_options(parser)
     # The spec of 5,000 workers exceeds the default limits of the parser.
     os.environ.setdefault("MESHLAB_LIMITS", "size=200MB,values=5000000,time=30min")
     workers = args.workers or (6 if args.small else 600)
+    commands = args.commands or (["capacity"] if args.small else list(TARGET_RATIOS))
     if args.write:
         write_cluster(args.write, workers)
         return
-    if args.date or args.first:
+    if args.date:
         with tempfile.TemporaryDirectory() as folder:
             growth = Path(folder, "growth.csv")
             growth.write_text(GROWTH_TABLE)
-            result = measure_date(workers, growth) if args.date else measure_first_answers(args.first, growth)
-        print_results([result], "numpy", "numba")
+            result = measure_date(workers, growth)
+        print_results([result], "numpy")
         return
     if not args.workers:
         print_results(measure(args.small), "numpy")
-    print_results(
-        [measure_commands(workers, args.commands, 1 if args.small else args.runs)], "numpy", "numba"
-    )
+    print_results([measure_commands(workers, commands, 1 if args.small else args.runs)], "numpy", "numba")
 
 
 if __name__ == "__main__":

@@ -3,9 +3,6 @@
 Both sides serve an hour of 3,000 requests a second with two replicas, of which one crashes for 20 minutes. meshlab's
 time includes the simulation of the cluster, and SimPy is given the replica's downtime. Target: 50 times faster.
 
-`fail` should answer within 0.3 CPU seconds on `hardened`, also if the loss overloads the survivors and callers retry.
-It is also timed with ten times the workers.
-
 The requests through a rolling upgrade should take at most twice the time of simulating it, with 6 and 60 workers.
 `--small` uses 30 requests a second, and 6 workers.
 """
@@ -19,8 +16,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 from common import Document, Row, parse_options, print_results
-
-import meshlab
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "tests"))
 from support.chain_designs import add_replica, build_pair
@@ -92,40 +87,10 @@ def compare_with_simulation(workers: int, replicates: int) -> list[Row]:
     ]
 
 
-def build_overloaded_design(workers: int, load: float) -> meshlab.Cluster:
-    """Return `hardened` with more workers. After the loss of one, its chain has `load` times its limit."""
-    cluster = meshlab.load("hardened")
-    chains = ("solana", "ethereum", "tron")
-    for number in range(len(cluster.workers), workers):
-        chain, name = chains[number % len(chains)], f"worker-{number + 1}"
-        machines = cluster[chain].machines
-        cluster = cluster.add_machine(name, like=machines[0]).update(chain, machines=[*machines, name])
-    for chain in chains:
-        rate = load * 4000 * (len(cluster[chain].machines) - 1)
-        cluster = cluster.update(
-            chain, requests_per_second=rate, max_requests_per_second=4000, request_retries=3
-        )
-    return cluster
-
-
-def time_fail(name: str, cluster: meshlab.Cluster) -> Row:
-    seconds, _ = time_call(lambda: repr(cluster.fail("worker-2")))
-    return Row(f"fail, {name}", seconds, None, "CPU s", note="budget: 0.3 s with 6 workers")
-
-
-def measure_fail(sizes: list[int]) -> list[Row]:
-    repr(build_overloaded_design(6, 1.5).fail("worker-1"))  # loads the libraries
-    return [
-        time_fail("hardened", meshlab.load("hardened")),
-        *(time_fail(f"{size} workers, overloaded", build_overloaded_design(size, 1.1)) for size in sizes),
-    ]
-
-
 def measure(small: bool) -> list[Document]:
     row, failed = compare_with_simpy(30 if small else 3000)
     sizes = [(6, 1)] if small else [(6, 10), (60, 10)]
     rows = [row, *(row for size in sizes for row in compare_with_simulation(*size))]
-    rows += measure_fail([workers for workers, _ in sizes])
     return [{"benchmark": "chain_requests", "failed_requests": failed, "rows": rows}]
 
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import argparse
 import resource
+import sys
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -24,16 +25,18 @@ from kube_scheduler.clusters import HOSTNAME, node_object
 from kube_scheduler.servers import ControlPlane, control_plane, wait_for
 
 import meshlab
+from meshlab.capacity.explore.sizing import size_workers
+from meshlab.capacity.forecast.checks import MEDIAN, ClusterDemand
+from meshlab.capacity.forecast.demand import REQUESTS
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.hardware.instances import get_instance_size
-from meshlab.model.scheduling import allocatable, n_plus_one, place, survives
+from meshlab.model.reference_date import today
+from meshlab.model.scheduling import allocatable, place
 from meshlab.model.scheduling.nodes import node_labels
 from meshlab.model.scheduling.redundancy import DOMAINS
-from meshlab.planning.capacity import shortfalls
-from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
-from meshlab.planning.capacity.demand import REQUESTS
-from meshlab.planning.explore.sizing import size_workers
-from meshlab.planning.reference_date import today
+
+sys.path.insert(0, str(Path(__file__).parents[1] / "tests"))
+from support.losses import n_plus_one, survives
 
 GIB = 2**30
 CURRENT_TYPE = "n2-standard-4"
@@ -252,10 +255,7 @@ def compare_with_scheduler(first_seed: int, count: int) -> Document:
 
 
 def time_export(export: Path, growth: Path | None) -> Document:
-    """Time each analysis twice in one process, each time on a fresh copy of the cluster.
-
-    `report` comes last, because its time in the scheduler counts towards compiling the kernel.
-    """
+    """Time each analysis twice in one process, each time on a fresh copy of the cluster."""
     cluster = meshlab.load(export) if export.suffix == ".yaml" else meshlab.load_snapshot(export).cluster()
     cpu_s: dict[str, list[float]] = {}
     for name in (*2 * ("availability", "size_workers"), "report", "report"):
@@ -289,8 +289,6 @@ def main() -> None:
     parser.add_argument("--export", type=Path, metavar="FILE", help="a kubectl export, or a spec")
     parser.add_argument("--growth", type=Path, metavar="FILE", help="the growth table of --export")
     args = parse_options(parser)
-    if not args.export and not args.small:
-        shortfalls.MIN_PODS_TO_COMPILE = 0  # same placements; loading the kernel pays off over many clusters
     if args.export:
         result = time_export(args.export, args.growth)
     elif args.scheduler:

@@ -10,7 +10,8 @@ that interpreter masks and reads the 1 MB log too. Target: no slower than releas
 It also reads 20,000 and 200,000 lines of Solana signatures, addresses and hashes. Target: no slower than release
 0.4.0, and no error from RE2.
 
-The last row repeats the starts of secrets at two sizes. If masking is linear, both rates agree.
+The last row repeats each start of a secret, and compares one long text with its 32 parts. The times agree if masking
+is linear, and differ by a factor of 32 if it is quadratic. Target: a factor below 5 for the worst, which is shown.
 """
 
 from __future__ import annotations
@@ -32,20 +33,12 @@ from common import Document, Row, parse_options, print_results, time_best_of
 
 from meshlab.incident.collect.files.masking.stream import mask_secrets
 
+sys.path.insert(0, str(Path(__file__).parents[1] / "tests"))
+from fakes.repeated_pieces import REPEATED_PIECES
+
 RUNS = 3
+PARTS = 32
 MEGABYTE = 1_000_000
-SECRET_STARTS = (
-    b'"kind":"Secret",{',
-    b'"data":{',
-    b'"data":{"a":"b",',
-    b"-----BEGIN PRIVATE KEY-----",
-    b"data:\n ",
-    b"data: ",
-    b"token: a ",
-    b"password=",
-    b"  password: |\n",
-    b'\\"',
-)
 BASE58 = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 SOLANA_MESSAGES = {
     "signatures": ("transaction failed signature=", 88),
@@ -168,14 +161,23 @@ def measure_solana_logs(baseline: str | None) -> Iterator[Row]:
                 yield Row(f"triage of {lines:,} Solana {name}", ours, theirs, "s", note=note)
 
 
-def measure_rate(repeats: int) -> float:
-    """Return the MB that are masked per CPU second when each of `SECRET_STARTS` is repeated."""
-    texts = [start * repeats for start in SECRET_STARTS]
-    return sum(map(len, texts)) / MEGABYTE / time_best_of(lambda: list(map(mask, texts)), RUNS)[0]
+def measure_repeated_piece(piece: bytes, part_bytes: int) -> tuple[float, float]:
+    """Return the CPU seconds for one text that repeats a piece, and for the same text in `PARTS` parts."""
+    parts = [piece * (part_bytes // len(piece))] * PARTS
+    whole_s = time_best_of(partial(mask, b"".join(parts)), RUNS)[0]
+    parts_s = time_best_of(lambda: list(map(mask, parts)), RUNS)[0]
+    return whole_s, parts_s
+
+
+def measure_least_linear_piece(part_bytes: int) -> Row:
+    times = {piece: measure_repeated_piece(piece, part_bytes) for piece in REPEATED_PIECES}
+    worst = max(times, key=lambda piece: times[piece][0] / times[piece][1])
+    note = f"{worst.decode()[:24]!r} in {PARTS} parts"
+    return Row("masking of the least linear repeated text", *times[worst], "s", note=note)
 
 
 def measure(small: bool, baseline: str | None) -> list[Document]:
-    size, repeats = (5_000, 20) if small else (10 * MEGABYTE, 2_000)
+    size, part_bytes = (5_000, 100) if small else (10 * MEGABYTE, 6_000)
     rows = []
     for name, make_message in LOGS.items():
         logs = (make_log(make_message, 10 * size), make_log(make_message, size))
@@ -184,8 +186,7 @@ def measure(small: bool, baseline: str | None) -> list[Document]:
     if not small:
         rows += measure_commands(baseline)
         rows += measure_solana_logs(baseline)
-    rates = measure_rate(10 * repeats), measure_rate(repeats)
-    rows.append(Row("masking of repeated secret prefixes", *rates, "MB/s", note="a tenth of the text"))
+    rows.append(measure_least_linear_piece(part_bytes))
     return [{"benchmark": "masking", "rows": rows}]
 
 

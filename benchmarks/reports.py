@@ -22,7 +22,9 @@ from random import Random
 from common import Document, Row, parse_options, print_results, time_best_of
 
 import meshlab
-from meshlab.model.scheduling import n_plus_one
+
+sys.path.insert(0, str(Path(__file__).parents[1] / "tests"))
+from support.losses import n_plus_one
 
 HOSTNAME = "kubernetes.io/hostname"
 ZONE = "topology.kubernetes.io/zone"

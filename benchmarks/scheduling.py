@@ -14,6 +14,7 @@ import resource
 import subprocess
 import sys
 from dataclasses import replace
+from pathlib import Path
 from random import Random
 
 from common import Document, Row, parse_options, print_results, time_best_of
@@ -24,8 +25,11 @@ from tqdm import tqdm
 
 from meshlab.model.components import Application, Component, Host, Machine, Site, Zone
 from meshlab.model.constraints import PodAffinity, TopologySpread
-from meshlab.model.scheduling import n_plus_one, place
+from meshlab.model.scheduling import place
 from meshlab.model.topology import Topology
+
+sys.path.insert(0, str(Path(__file__).parents[1] / "tests"))
+from support.losses import n_plus_one
 
 
 def build_cluster(workers: int) -> Topology:

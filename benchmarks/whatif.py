@@ -24,8 +24,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from capacity import build_spec
 from common import Document, Row, parse_options, print_results
+
+from capacity import build_spec
 
 TARGET_MS = 100.0
 LARGE_TARGET_MS = 500.0

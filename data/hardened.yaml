@@ -8,7 +8,7 @@ meshlab: v1
 name: hardened
 
 # Talos 1.14 is the first version whose pod MTU fits the KubeSpan tunnel. It needs Omni 1.11.
-versions: {talos: v1.14.7, kubernetes: v1.36.3, cni: flannel, flannel-policies: true, vault: vault}
+versions: {talos: v1.14.9, kubernetes: v1.36.8, cni: flannel, flannel-policies: true, vault: vault}
 
 networks:
   endpoint: https://kubernetes.hardened.internal:6443
@@ -136,7 +136,7 @@ workloads:
     group: vault
     replicas: 3
     machines: *control-plane
-    image: "hashicorp/vault:2.0.4"
+    image: "hashicorp/vault:2.2.3"
     seal: awskms  # a restarted pod unseals itself
     cores: 2
     memory: 8GiB
@@ -150,7 +150,7 @@ workloads:
     replicas: 2
     machines: [worker-1, worker-4]
     replica-names: {worker-1: solana-0, worker-4: solana-1}  # so that an export keeps them when `machines` changes
-    image: "registry.hardened.internal/agave:VERSION"  # a placeholder: Anza publishes no images after 3.1
+    image: "registry.hardened.internal/agave:v4.5.2"  # a placeholder: Anza publishes no images after 3.1
     cores: 32
     memory: 512GiB
     storage: 3TiB
@@ -161,7 +161,7 @@ workloads:
     machines: [worker-2, worker-5]
     replica-names: {worker-2: ethereum-0, worker-5: ethereum-1}
     image: "ethereum/client-go:v1.17.12"
-    consensus-image: "sigp/lighthouse:VERSION"  # an open release: none is known to have the fork of 2027-01-26
+    consensus-image: "sigp/lighthouse:v9.0.0"
     cores: 8
     memory: 48GiB
     storage: 4TiB
@@ -171,7 +171,7 @@ workloads:
     replicas: 2
     machines: [worker-3, worker-6]
     replica-names: {worker-3: tron-0, worker-6: tron-1}
-    image: "tronprotocol/java-tron:GreatVoyage-v4.8.2.2"
+    image: "tronprotocol/java-tron:GreatVoyage-v4.8.3"
     cores: 12
     memory: 40GiB
     storage: 5.5TiB
@@ -195,6 +195,9 @@ firewalls:
       - {protocol: udp, ports: 51820, sources: [0.0.0.0/0], reason: KubeSpan}
 
 monitoring: {namespace: monitoring}  # where your Prometheus runs
+
+# A new real cluster needs your bucket for Vault's backups.
+# backups: {url: s3://BUCKET/PREFIX, region: REGION}
 
 accepted-risks:
   - {rule: shared-fate-vault-etcd, reason: Dedicated nodes for Vault would need three more instances.}

@@ -119,6 +119,7 @@ orchestrator:
   name: omni
   endpoint: https://hybrid.omni.siderolabs.io
   hosted: saas
+  backup-every: 0s  # the diagram has no backups
   fails: 2/y
   fails-between: [0.5/y, 6/y]
   repair: {median: 45m, sigma: 0.9}
@@ -137,12 +138,11 @@ services:
 
 # Anza publishes no Agave images after 3.1; docs/bring-up.md explains how to build one.
 # The Agave registry is a placeholder, which `meshlab doctor` rejects for a real target.
-# The tag VERSION leaves a release open: none is known to have the network's next fork (docs/forks.md).
 workloads:
-  - {name: vault-server, role: vault, group: vault, replicas: 3, machines: [master-1, master-2, master-3], storage: 10GiB, audit-storage: 2GiB, snapshot-storage: 4GiB, snapshot-every: 6h, seal: shamir, image: "openbao/openbao:2.7.2", cores: 0.5, memory: 1GiB}
-  - {name: solana, role: solana, machines: [worker-1], storage: 2TiB, image: "registry.hybrid.internal/agave:VERSION", cores: 16, memory: 384GiB}
-  - {name: ethereum, role: ethereum, machines: [worker-2], storage: 2TiB, image: "ethereum/client-go:v1.17.12", consensus-image: "sigp/lighthouse:VERSION", cores: 6, memory: 48GiB}
-  - {name: tron, role: tron, machines: [worker-3], storage: 4TiB, image: "tronprotocol/java-tron:GreatVoyage-v4.8.2.2", cores: 12, memory: 40GiB}
+  - {name: vault-server, role: vault, group: vault, replicas: 3, machines: [master-1, master-2, master-3], storage: 10GiB, audit-storage: 2GiB, snapshot-storage: 4GiB, snapshot-every: 6h, seal: shamir, image: "openbao/openbao:2.7.4", cores: 0.5, memory: 1GiB}
+  - {name: solana, role: solana, machines: [worker-1], storage: 2TiB, image: "registry.hybrid.internal/agave:v4.5.2", cores: 16, memory: 384GiB}
+  - {name: ethereum, role: ethereum, machines: [worker-2], storage: 2TiB, image: "ethereum/client-go:v1.17.12", consensus-image: "sigp/lighthouse:v9.0.0", cores: 6, memory: 48GiB}
+  - {name: tron, role: tron, machines: [worker-3], storage: 4TiB, image: "tronprotocol/java-tron:GreatVoyage-v4.8.3", cores: 12, memory: 40GiB}
 
 groups:
   - {name: control-plane, technology: autoscaling-group, machines: [master-1, master-2, master-3]}

@@ -4,7 +4,7 @@
 # For more keys, see `meshlab show reference --format yaml`.
 meshlab: v1
 name: starter
-versions: {talos: v1.13.9, kubernetes: v1.36.3, cni: flannel}
+versions: {talos: v1.14.9, kubernetes: v1.36.8, cni: flannel}
 
 networks:
   endpoint: https://kubernetes.starter.internal:6443
@@ -89,7 +89,7 @@ workloads:
     group: vault
     replicas: 3
     machines: *control-plane
-    image: "openbao/openbao:2.7.2"
+    image: "openbao/openbao:2.7.4"
     seal: awskms  # a restarted pod unseals itself; outside EC2, use shamir, as --only workloads does
     cores: 2
     memory: 8GiB
@@ -130,7 +130,9 @@ firewalls:
     rules:
       - {protocol: udp, ports: 51820, sources: [0.0.0.0/0], reason: KubeSpan}
 
+# A new real cluster needs your bucket for Vault's backups. Omni has a store of its own for etcd's.
+# backups: {url: s3://BUCKET/PREFIX, region: REGION}
+
 # Trade-offs of this design; decide on them before production. Without its entry, each is a warning in `meshlab review`.
 accepted-risks:
   - {rule: shared-fate-vault-etcd, reason: Dedicated nodes for Vault would need three more instances.}
-  - {rule: mtu-pod-overlay, reason: "Large pod packets are fragmented in the tunnel. Talos 1.14 corrects that, and needs Omni 1.11."}

@@ -23,9 +23,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.errors import LiveError
 from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.processes import binaries
-from meshlab.model.errors import LiveError
 from meshlab.validation.etcd.client import EtcdProbeClient
 from meshlab.validation.etcd.group import EtcdProcesses
 from meshlab.validation.experiment import Experiment

@@ -14,8 +14,8 @@ from pathlib import Path
 
 from literature.incidents import PublishedIncident, ReportedEffect, load_incidents, predict_durations
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.spec import reference
-from meshlab.model.units import humanize_duration
 
 PAGE = Path(__file__).parents[1] / "docs" / "published-incidents.md"
 INTRODUCTION = """# Published incidents

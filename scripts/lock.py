@@ -22,6 +22,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 LOCKS = ROOT / "locks"
+PYTHON = (ROOT / ".python-version").read_text().strip()
 
 
 @dataclass(frozen=True)
@@ -32,10 +33,6 @@ class LockFile:
     extras: tuple[str, ...]
     base: bool = True
     """Whether to include meshlab's required dependencies as well as the extras."""
-    python: str = "3.14"
-    """The oldest Python that installs it."""
-    source_packages: tuple[str, ...] = ()
-    """Packages without wheels, built from hashed source with the setuptools of ``solver-build``."""
     tools: tuple[str, ...] = ()
     """Installation tools that meshlab does not depend on."""
 
@@ -45,11 +42,8 @@ FILES = (
     # uv installs the other files. pip is the fallback.
     LockFile("installer", (), base=False, tools=("pip", "uv")),
     LockFile("run", ("live", "emulate", "lab", "dask")),
-    LockFile("counting", ("counting",), base=False, python="3.11"),
-    LockFile("solver-build", (), base=False, python="3.11", tools=("setuptools",)),
-    LockFile("compare", ("compare",), base=False, python="3.11", source_packages=("astutils", "ply")),
 )
-"""The later files take their versions from the first, unless they are for an older Python."""
+"""The later files take their versions from the first."""
 
 
 def main() -> int:
@@ -68,7 +62,7 @@ def main() -> int:
     for lock in FILES:
         path = LOCKS / f"{lock.name}.txt"
         compile_into(path, lock, uv, upgrade=upgrade)
-        path.write_text(tidy(path.read_text(), lock))
+        path.write_text(tidy(path.read_text()))
         packages = re.findall(r"(?m)^[a-z]", path.read_text())
         print(f"{path.relative_to(ROOT)}: {len(packages)} packages")
     return 0
@@ -91,16 +85,12 @@ def read_requirements(lock: LockFile) -> list[str]:
 
 def compile_into(path: Path, lock: LockFile, uv: str, *, upgrade: bool) -> None:
     """Have uv resolve one file; versions already in it are kept unless they are to be upgraded."""
-    command = [uv, "pip", "compile", "-", "--quiet", "--universal", "--python-version", lock.python]
+    command = [uv, "pip", "compile", "-", "--quiet", "--universal", "--python-version", PYTHON]
     command += ["--generate-hashes", "--no-header", "--fork-strategy", "fewest", "--output-file", str(path)]
     command += ["--upgrade"] if upgrade else []
-    if lock.source_packages:
-        package_names = [re.split(r"[\[<>=~! ;]", requirement)[0] for requirement in read_requirements(lock)]
-        command += [part for requirement in package_names for part in ("--only-binary", requirement)]
-    else:
-        command += ["--only-binary", ":all:"]
+    command += ["--only-binary", ":all:"]
     with tempfile.NamedTemporaryFile("w", suffix=".txt") as versions:
-        if lock is not FILES[0] and lock.python == FILES[0].python:
+        if lock is not FILES[0]:
             versions.write(strip_options((LOCKS / "dev.txt").read_text()))
             versions.flush()
         command += ["--constraints", versions.name]
@@ -118,7 +108,7 @@ def read_python_upper_bound() -> str:
     return environment.rpartition("< ")[2].strip("'")
 
 
-def tidy(text: str, lock: LockFile) -> str:
+def tidy(text: str) -> str:
     """Add the pip options header, and drop markers that match every supported platform."""
     upper_bound = read_python_upper_bound()
     universal_marker = (
@@ -129,7 +119,6 @@ def tidy(text: str, lock: LockFile) -> str:
     text = re.sub(r"(?m)^(    #.*) -c \S+\.txt$", rf"\1 -c locks/{FILES[0].name}.txt", text)
     text = strip_options(text)
     header = ["# Written by scripts/lock.py; do not edit.", "--require-hashes", "--only-binary :all:"]
-    header += [f"--no-binary {requirement}" for requirement in lock.source_packages]
     return "\n".join([*header, text, ""])
 
 

@@ -39,7 +39,7 @@ from meshlab.incident.rank.simulation.search import Search
 from meshlab.incident.rank.simulation.window import Window, with_parts, without_stalls
 from meshlab.incident.record import Incident
 from meshlab.model import State, Topology
-from meshlab.parameters import Parameters
+from meshlab.simulate.parameters import Parameters
 
 HEALTHY_PRIOR, FAULTY_PRIOR = (200.0, 0.2), (4.0, 0.15)
 """Pseudo-counts for the expected state and for each other state."""

@@ -78,7 +78,8 @@ def compare_rolling_replacements(count: int) -> Iterator[str]:
     import numpy as np
 
     from meshlab import reference
-    from meshlab.simulate import parse_scenario, simulate
+    from meshlab.simulate.run.run import simulate
+    from meshlab.simulate.scenario.file import parse_scenario
 
     cluster = reference()
     for label, fault, published in (

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -225,6 +226,7 @@ def record(topology: Topology, target: Target, faults: Sequence[PlannedFault], f
             emulate(target, "heal")
         injected.set()
 
+    shutil.rmtree(folder, ignore_errors=True)  # An unlabelled recording of an interrupted run may be there.
     injector = threading.Thread(target=inject)
     watch(
         topology,

@@ -29,7 +29,7 @@ import meshlab
 import meshlab.api
 from meshlab.api.incidents.drill import Drill
 from meshlab.api.live.machine import BoundMachine
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.model import Distribution
 from meshlab.model.spec.schemas.base import SpecModel
 from meshlab.model.spec.schemas.cluster import Spec, json_schema
@@ -161,14 +161,11 @@ def render_cli_reference(command: Any = None, name: str = "meshlab") -> Iterator
     yield f"### {name}"
     yield inspect.cleandoc(command.help or "")
     context = command.context_class(command)
-    visible_parameters = [
-        parameter for parameter in command.params if not parameter.hidden and "--json" not in parameter.opts
-    ]
+    visible_parameters = [parameter for parameter in command.params if "--json" not in parameter.opts]
     if rows := [_describe_parameter(parameter, context) for parameter in visible_parameters]:
         yield _render_table(("Argument or option", "Default", "Description"), rows)
     for subcommand_name, subcommand in getattr(command, "commands", {}).items():
-        if not subcommand.hidden:
-            yield from render_cli_reference(subcommand, f"{name} {subcommand_name}")
+        yield from render_cli_reference(subcommand, f"{name} {subcommand_name}")
 
 
 def _describe_parameter(parameter: Any, context: Any) -> tuple[str, str, str]:

@@ -22,8 +22,7 @@ from typing import Any, NamedTuple
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 ROOT = Path(__file__).resolve().parent.parent
-LOCK_NAMES = ("run", "counting")
-DEVELOPMENT_EXTRAS = frozenset({"dev", "compare"})
+DEVELOPMENT_EXTRAS = frozenset({"dev"})
 SBOM_FILENAME = "meshlab.cdx.json"
 
 _PIN_PATTERN = re.compile(r"^(?P<name>[\w.-]+)==(?P<version>\S+)(?: ; (?P<marker>.*?))? \\$")
@@ -100,9 +99,7 @@ def resolve_dependencies(roots: Iterable[str], locked: Iterable[LockedPackage]) 
 def build_sbom(root: Path = ROOT) -> dict[str, Any]:
     """Return the CycloneDX document. The output is reproducible."""
     project = tomllib.loads((root / "pyproject.toml").read_text())["project"]
-    packages_by_purl = {
-        pin.purl: pin for file in LOCK_NAMES for pin in parse_lock((root / f"locks/{file}.txt").read_text())
-    }
+    packages_by_purl = {pin.purl: pin for pin in parse_lock((root / "locks/run.txt").read_text())}
     extras = sorted(set(project["optional-dependencies"]) - DEVELOPMENT_EXTRAS)
     base = resolve_dependencies(find_requirements(project, None), packages_by_purl.values())
     packages_by_extra = {

@@ -20,8 +20,9 @@ import pytest
 import typer.testing
 from hypothesis import HealthCheck, Phase, settings
 
-from meshlab.gc_tuning import reduce_gc_frequency
+from meshlab.base.gc_tuning import reduce_gc_frequency
 from meshlab.live.talos import pki
+from meshlab.model.profiles.readiness import PHASE_FILE, STOPPING_FILE
 from support import collection
 from support.cluster_lock import ClusterLock, find_cluster_files
 from support.isolation import Isolation
@@ -42,7 +43,7 @@ os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 # pytest-xdist sets COLUMNS in its workers, but piped output must not wrap to a terminal width.
 os.environ.pop("COLUMNS", None)
 # Before any test module is imported: some libraries read the home directory at import.
-ISOLATION = Isolation(Path(__file__).parent.parent)
+ISOLATION = Isolation(Path(__file__).parent.parent, shared_files=(PHASE_FILE, STOPPING_FILE))
 # Blockchain database sizes depend on the date, so pin it to 1 December 2026.
 os.environ["SOURCE_DATE_EPOCH"] = "1796083200"
 # Explaining a failure traces every line of every example, which makes parsing a spec twenty times slower.
@@ -72,7 +73,7 @@ LONGEST_FIRST = (
     "live/aws/test_aws_client.py",
     "commands/test_cli.py",
     "project/documents/test_documents.py",
-    "planning/test_explore.py",
+    "capacity/test_explore.py",
     "emulate/kubernetes/test_faults.py",
     "emulate/pods/test_vault.py",
     "emulate/test_etcd.py",
@@ -89,7 +90,7 @@ LONGEST_FIRST = (
 )
 BACKGROUND = (
     "api/",
-    "availability/",
+    "base/",
     "commands/",
     "compat/",
     "fuzz/",
@@ -99,17 +100,19 @@ BACKGROUND = (
     "notebooks/test_notebooks.py",
     "notebooks/test_planning_answers.py",
     "notebooks/test_projects.py",
-    "parameters/",
-    "planning/",
+    "capacity/",
     "project/distribution/",
     "project/documents/",
     "project/test_chain_clients.py",
     "project/test_import_graph.py",
+    "provision/export/test_alert_inputs.py",
+    "provision/export/test_export_asks_planner.py",
+    "provision/export/test_unsafe_edits.py",
+    "provision/export/test_what_must_not_move.py",
     "provision/guard/test_brute_force.py",
     "provision/guard/test_quorum_consistency.py",
     "provision/plan/",
     "provision/test_alert_rules.py",
-    "reporting/",
     "review/",
     "simulate/",
     "traces/",
@@ -124,8 +127,7 @@ NOT_BACKGROUND = (
     "api/test_connect.py",
     "api/test_plan_and_run.py",
     "api/test_status_applications.py",
-    "availability/test_counting.py",
-    "availability/test_open_psa.py",
+    "simulate/availability/test_open_psa.py",
     "commands/test_cli_invalid_input.py",
     "commands/test_cli_terminal.py",
     "commands/test_ctrl_c.py",
@@ -143,14 +145,13 @@ NOT_BACKGROUND = (
     "incident/report/test_log_report.py",
     "incident/report/test_report_layout.py",
     "model/scheduling/test_kube_scheduler_agreement.py",
-    "model/test_file_parsing.py",
-    "parameters/calibration/test_real_etcd.py",
-    "planning/test_real_tcp.py",
-    "planning/test_rightsizing_control_plane.py",
-    "planning/usage/",
+    "base/test_file_parsing.py",
+    "simulate/parameters/calibration/test_real_etcd.py",
+    "simulate/latency/test_real_tcp.py",
+    "capacity/test_rightsizing_control_plane.py",
+    "capacity/usage/",
     "project/distribution/test_windows.py",
     "simulate/test_kube_controller_agreement.py",
-    "views/test_design_page.py",
     "views/test_incident_page.py",
     "views/test_panel",
     "views/test_whatif_panel.py",

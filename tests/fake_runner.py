@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 
 from fakes import fake_operations
-from meshlab.gc_tuning import reduce_gc_frequency
+from meshlab.base.gc_tuning import reduce_gc_frequency
 from meshlab.provision.run.runner import main
 
 if __name__ == "__main__":

@@ -29,10 +29,10 @@ from kube_controllers.cases import (
 from kube_controllers.fakes import ATTACH_S, DETACH_S, FakeNodes, WebhookServer
 from meshlab.importers import import_design
 from meshlab.model import Topology
-from meshlab.parameters import Parameters
-from meshlab.simulate import Fault, Scenario
 from meshlab.simulate.layers.underlay import build_underlay
+from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.run.replicate import simulate_layers
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl")
 NODE_GRACE_S, NODE_MONITOR_S, BOOT_S = 12.0, 1.0, 5.0

@@ -16,8 +16,8 @@ from random import Random
 from kube_scheduler.clusters import HOSTNAME, NAMESPACES, ZONE, node_object, random_cluster
 from kube_scheduler.servers import ControlPlane, Object, control_plane, wait_for
 from meshlab.model.scheduling import Placement, place
-from meshlab.model.scheduling.compiled import CompiledCluster
-from meshlab.model.scheduling.scheduler import UNBOUND, Pod, Scheduler
+from meshlab.model.scheduling.compiled import UNBOUND, CompiledCluster
+from meshlab.model.scheduling.scheduler import Pod, Scheduler
 
 _NAME_COUNTER = count()
 

@@ -21,8 +21,8 @@ from urllib.parse import urljoin
 import psutil
 
 from meshlab.emulate.network.ports import free_port
+from meshlab.importers.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.live.talos import pki
-from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 
 Object = dict[str, Any]
 PROGRAMS = ("etcd", "kube-apiserver", "kube-scheduler")

@@ -18,8 +18,8 @@ import yaml
 from kube_scheduler.servers import ControlPlane, Object, control_plane, wait_for
 
 import meshlab
+from meshlab.importers.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.model.scheduling.requests import pod_requests
-from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 from rightsizing import clusters
 
 _CONTROLLERS = "--controllers=deployment,replicaset,statefulset,job,resourcequota"

@@ -1,7 +1,7 @@
 # Cilium without kube-proxy. Render its manifests to cilium-manifests.yaml in this folder first; see docs/patches.md.
 meshlab: v1
 name: cilium-lab
-versions: {talos: v1.13.9, kubernetes: v1.35.4, cni: cilium}
+versions: {talos: v1.14.9, kubernetes: v1.35.12, cni: cilium}
 sites: [{name: rack, network: 10.40.1.0/24}]
 
 machines:

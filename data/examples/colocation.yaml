@@ -2,7 +2,7 @@
 # There is no `overlay`, so KubeSpan is off.
 meshlab: v1
 name: colocation
-versions: {talos: v1.13.9, kubernetes: v1.35.4}
+versions: {talos: v1.14.9, kubernetes: v1.35.12}
 networks: {endpoint: "https://10.40.1.10:6443"}
 control-plane: {allow-scheduling: true}
 sites: [{name: rack, network: 10.40.1.0/24}]

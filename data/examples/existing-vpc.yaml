@@ -3,7 +3,7 @@
 meshlab: v1
 name: shared-vpc
 
-versions: {talos: v1.14.1, kubernetes: v1.37.3}
+versions: {talos: v1.14.9, kubernetes: v1.37.4}
 
 networks:
   operators: [10.50.0.0/24]

@@ -14,9 +14,9 @@ nodes = [*cluster.control_plane, *cluster.workers]
 cluster.fail(nodes[-1])
 
 # %% [markdown]
-# A *degraded* service still serves, with less redundancy; above 100 % load it also fails requests. If it survives no
-# further loss, postpone all maintenance on its other nodes. That count ignores overload, so pass both nodes to `fail`
-# before you stop another. A service that is down here has a single point of failure.
+# A chain is *degraded* while 1 % of its requests fail, and *down* from 95 %. Any other service is degraded while it
+# lacks a member. If a service survives no further loss, postpone all maintenance on its other nodes. One that is down
+# here has a single point of failure.
 #
 # ## Combine failures
 #
@@ -52,8 +52,8 @@ cluster.simulate(fail=nodes[-1].site, duration="6h", replicates=10)
 # Whatever exceeds the six hours is recovery: a chain node serves again only after it has restarted and caught up.
 # A chain that is never down can still fail requests, during a failover or if the remaining replicas are overloaded.
 # So tell your users for how long requests fail, or the p95 if that is longer. If the headline says "at least", the
-# failures outlast the simulation; notebook 04 shows why an overload may never end. The catch-up rates are estimates,
-# which [you can replace](../docs/reference/models.md#recovery-of-chain-nodes).
+# failures outlast the simulation: a replica is still syncing, or an overload never ends, as in notebook 04. The
+# catch-up rates are estimates, which [you can replace](../docs/reference/models.md#recovery-of-chain-nodes).
 #
 # ## Your turn: which single failure harms the most?
 #

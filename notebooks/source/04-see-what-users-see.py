@@ -1,7 +1,7 @@
 # %% [markdown]
 # # What do my users see?
 #
-# A chain can count as up while its requests fail. The first cell cuts the power of each chain's servers in turn, for 20
+# Requests can fail although replicas are left. The first cell cuts the power of each chain's servers in turn, for 20
 # minutes, and plots the worst. The rest of the notebook follows that server and its chain.
 
 # %%

@@ -46,8 +46,8 @@ search
 
 # %% [markdown]
 # The headline says which design to build, if any. For chains, it is the cheapest that is no worse than today's and has
-# *N+1 capacity*: after the loss of any machine, the rest stay within `max-load`. A chain in several sites must also
-# survive the loss of each, so a second site can fail fewer requests and still show "no".
+# *N+1 capacity*: after the loss of any machine, the rest stay within `max-load`. To require the loss of a site or a
+# provider too, set the chain's [`survives`](../docs/chains.md#request-capacity).
 #
 # For the best design within a budget, pass `budget=5000`. For the cheapest one that keeps a promise and makes no other
 # chain worse, pass `min_availability={"CHAIN": 0.9999}`.

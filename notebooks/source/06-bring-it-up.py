@@ -28,10 +28,11 @@ outline.preview(outline.to_frame()["irreversible"].idxmax())
 #
 # For real infrastructure, replace `cluster.emulate()` with `cluster.bind("../prod.json")`, the target file that
 # `meshlab init` wrote, and complete the steps up to the plan. You can also pass your own clients:
-# `cluster.bind(aws=boto3.Session(), omni=(endpoint, key))`.
+# `cluster.bind(aws=boto3.Session(), omni=(endpoint, key))`. A real cluster also needs a bucket in the spec's `backups`.
 #
 # To [deploy only Vault and the chain nodes](../docs/deploy.md) to a running cluster, use
 # `cluster.bind(kubernetes="~/.kube/config")`, skip `doctor()`, and pass `only="workloads"` to each `plan()`.
+# Vault needs `seal: shamir` there.
 
 # %% tags=["varies"]
 live = cluster.emulate()

@@ -23,7 +23,7 @@ live.status()
 # `cluster.review()` names the clients that lack a [coming fork](../docs/forks.md).
 
 # %% tags=["varies"]
-UPGRADES = {"tronprotocol/java-tron:GreatVoyage-v4.8.2.1": "tronprotocol/java-tron:GreatVoyage-v4.8.2.2"}
+UPGRADES = {"tronprotocol/java-tron:GreatVoyage-v4.8.2.4": "tronprotocol/java-tron:GreatVoyage-v4.8.3"}
 
 for chain in cluster.chains().to_frame().index:
     running = cluster[chain].image

@@ -7,12 +7,13 @@ from dataclasses import dataclass
 from math import inf
 from typing import Any, Literal
 
+from meshlab.base.parsing import read_text
+from meshlab.base.parsing.yaml_text import parse_yaml
+from meshlab.base.units import parse_with_unit
 from meshlab.model import State, Timeline, Topology
-from meshlab.model.parsing import read_text
-from meshlab.model.parsing.yaml_text import parse_yaml
 from meshlab.model.spec import data_file
-from meshlab.model.units import parse_with_unit
-from meshlab.simulate import load_scenario, simulate
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.file import load_scenario
 
 HISTORY = "history.yaml"
 NOT_REPORTED = "not said"

@@ -8,7 +8,7 @@ Examples
 >>> import meshlab
 >>> cluster = meshlab.load("hardened")
 >>> cluster.fail("worker-2").to_frame().loc["ethereum", "state"]
-'degraded'
+'up'
 """
 
 from __future__ import annotations
@@ -16,8 +16,7 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from meshlab.aliases import install as _install_aliases
-from meshlab.version import __version__
+from meshlab.base.version import __version__
 
 if TYPE_CHECKING:
     from meshlab.api.accuracy import accuracy
@@ -32,10 +31,12 @@ if TYPE_CHECKING:
     from meshlab.api.snapshots import Snapshot, load_snapshot
     from meshlab.live.target import Target
     from meshlab.model import InputError, LiveError, MeshlabError, State, Timeline, Topology, UnknownComponent
-    from meshlab.parameters import Parameters
     from meshlab.prometheus.client import Prometheus
     from meshlab.review import review
-    from meshlab.simulate import Fault, Prediction, Scenario, load_scenario
+    from meshlab.simulate.parameters import Parameters
+    from meshlab.simulate.run.prediction import Prediction
+    from meshlab.simulate.scenario.file import load_scenario
+    from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 _EXPORTS = {
     "api.accuracy": ("accuracy",),
@@ -51,9 +52,11 @@ _EXPORTS = {
     "live.target": ("Target",),
     "model": ("InputError", "LiveError", "MeshlabError", "State", "Timeline", "Topology", "UnknownComponent"),
     "review": ("review",),
-    "parameters": ("Parameters",),
     "prometheus.client": ("Prometheus",),
-    "simulate": ("Fault", "Prediction", "Scenario", "load_scenario"),
+    "simulate.parameters": ("Parameters",),
+    "simulate.run.prediction": ("Prediction",),
+    "simulate.scenario.file": ("load_scenario",),
+    "simulate.scenario.scenario": ("Fault", "Scenario"),
 }
 _HOME = {name: f"meshlab.{module}" for module, names in _EXPORTS.items() for name in names}
 _METHODS = (
@@ -110,7 +113,7 @@ __all__ = [
 def __getattr__(name: str) -> Any:
     if name in _HOME:
         return getattr(import_module(_HOME[name]), name)
-    from meshlab.model.messages.guesses import suggest_by_meaning
+    from meshlab.base.messages.guesses import suggest_by_meaning
 
     near = [
         f"cluster.{answer}()" if answer in _METHODS else answer
@@ -122,6 +125,3 @@ def __getattr__(name: str) -> Any:
 
 def __dir__() -> list[str]:
     return sorted(__all__)
-
-
-_install_aliases()

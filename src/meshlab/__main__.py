@@ -6,7 +6,7 @@ import gc
 import os
 import sys
 
-from meshlab.gc_tuning import reduce_gc_frequency
+from meshlab.base.gc_tuning import reduce_gc_frequency
 
 
 class _PandasBlocker:
@@ -38,7 +38,7 @@ def main() -> None:
     try:
         if sys.argv[1:2] == ["triage"]:
             _prepare_triage()
-        from meshlab.cli import main as run
+        from meshlab.commands.cli import main as run
 
         run()
     except KeyboardInterrupt:

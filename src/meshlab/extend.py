@@ -6,12 +6,12 @@ A package registers its objects in the entry point groups ``meshlab.review_rules
 
 from __future__ import annotations
 
+from meshlab.base.errors import InputError
 from meshlab.importers.interface import Importer
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.incident.parse.parsers.interface import LogParser, LogRecord
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_iso_timestamp
 from meshlab.model.components import Application, Disk, Link, Machine, MachineGroup, Site, Workload, Zone
-from meshlab.model.errors import InputError
 from meshlab.model.profiles.deployment import (
     ApiPort,
     ChainClient,

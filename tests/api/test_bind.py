@@ -25,7 +25,9 @@ from meshlab.api.live.binding import bind
 from meshlab.api.live.cluster_status import ClusterStatus
 from meshlab.api.live.discovery import bind_running_cluster, discover
 from meshlab.api.live.initial_state import observe
+from meshlab.api.live.inventory import Inventory
 from meshlab.api.scaffold import init_from_cluster
+from meshlab.importers.snapshot import Coverage, Health, Record, Snapshot, system_record
 from meshlab.live.access.router import AccessRouter
 from meshlab.live.aws.errors import AwsError
 from meshlab.live.errors import NoRouteError
@@ -37,7 +39,6 @@ from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import InputError, LiveError
-from meshlab.model.snapshot import Health, Snapshot, system_record
 from meshlab.provision.doctor.preflight import PreflightFailed
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.plan.builder import CannotPlan
@@ -46,6 +47,7 @@ from meshlab.provision.state.client_requirements import find_missing_clients, re
 from meshlab.provision.state.connections import Connections
 from meshlab.simulate.scenario.checks import check_scenario
 from meshlab.simulate.scenario.scenario import Fault, Scenario
+from support.backup_jobs import NO_BACKUPS
 from support.clock import WAIT_TIMEOUT_S
 
 lab = awslab.lab
@@ -368,17 +370,50 @@ def test_a_plan_is_checked_for_clients_and_node_names(server: FakeApiServer, sta
         require_clients(replace(plan, steps=steps), target)
 
 
-def test_untagged_instances_are_found_by_address(lab: awslab.AwsLab, tmp_path: Path) -> None:
-    instance = lab.launch(lab.create_network())
+@pytest.mark.parametrize(
+    ("site", "provider_id", "tags", "is_found"),
+    [
+        ({}, "", {}, None),
+        ({}, "", {"Name": "master-1"}, True),
+        ({"vpc_id": "vpc-a"}, "", {}, True),
+        ({"vpc_id": "vpc-b"}, "", {}, False),
+        ({}, "aws:///us-east-1a/i-1", {}, True),
+        ({}, "aws:///us-east-1a/i-2", {}, False),
+        ({}, "aws:///us-east-1a/i-2", {"Name": "master-1"}, True),
+        ({}, "", {"meshlab:cluster": "another"}, False),
+    ],
+)
+def test_an_instance_elsewhere_with_the_same_address_is_not_the_machine(
+    site, provider_id, tags, is_found
+) -> None:
+    topology = meshlab.reference().topology
+    machine = topology.machine("master-1")
+    topology = topology.with_component(replace(topology[machine.site], **site))
+    status = {"region": "us-east-1", "address": machine.address, "vpc": "vpc-a", "tags": tags}
+    instance = system_record("EC2Instance", "i-1", Health("up", "running"), "AWS", **status)
+    node = {"metadata": {"name": machine.name}, "spec": {"providerID": provider_id}}
+    snapshot = Snapshot(
+        [instance, Record("Node", node, "test")], [Coverage("EC2Instance", scope="us-east-1")]
+    )
+    inventory = Inventory(topology, snapshot)
+    assert inventory.find_instances(machine) == {True: [instance], False: [], None: None}[is_found]
+
+
+def test_an_untagged_instance_is_found_only_in_the_stated_vpc(lab: awslab.AwsLab, tmp_path: Path) -> None:
+    network = lab.create_network()
+    instance = lab.launch(network)
     lab.wait_for_state(instance, "running")
     lab.ec2.stop_instances(InstanceIds=[instance])
     lab.wait_for_state(instance, "stopped")
     session, calls = make_aws_session(tmp_path, lab.cloud.endpoint, lab.cloud.credentials)
-    assert read_status(aws=session)["master-1"][:2] == ("down", "aws")
-    drift = bind(CLUSTER, aws=session).drift(CLUSTER, timeout=WAIT_TIMEOUT_S).to_frame()
+    assert read_status(aws=session)["master-1"].state == "unknown"
+
+    lab.launch(lab.create_network())  # Another VPC has the same address.
+    cluster = CLUSTER.with_component(replace(CLUSTER[CLUSTER.machine("master-1").site], vpc_id=network.vpc))
+    live = bind(cluster, aws=session)
+    assert live.status(cluster, timeout=WAIT_TIMEOUT_S)["master-1"][:2] == ("down", "aws")
+    drift = live.drift(cluster, timeout=WAIT_TIMEOUT_S).to_frame()
     assert list(drift.actual) == ["stopped", "m6i.large", "missing", "missing"]
-    lab.launch(lab.create_network())
-    assert read_status(aws=session)["master-1"].state == "unknown", "two VPCs have this address"
     assert set(calls) == {"DescribeInstances"}
 
 
@@ -394,12 +429,15 @@ def test_a_plan_creates_the_vpc_through_the_users_session(
 
     monkeypatch.setattr(AccessRouter, "dial", refuse)
     session, calls = make_aws_session(tmp_path, lab.cloud.endpoint, lab.cloud.credentials)
-    plan = CLUSTER.update("ethereum", image="ethereum/client-go:v1.15.11").bind(aws=session).plan()
+    cluster = CLUSTER.update("ethereum", image="ethereum/client-go:v1.15.11")
+    with pytest.raises(CannotPlan, match="no-backups"):
+        cluster.bind(aws=session).plan()
+    plan = cluster.update(cluster.name, accepted_risks=[NO_BACKUPS]).bind(aws=session).plan()
     calls.clear()
     with pytest.raises(PreflightFailed) as caught:
         plan.apply(approve=plan.approval, until="aws/vpc")
     skipped = sorted({result.id.partition("/")[0] for result in caught.value.results})
-    assert skipped == ["image.placeholder", "version.client-go"]
+    assert skipped == ["image.placeholder", "spec.pod-mtu", "version.client-go"]
     with pytest.raises(CannotPlan, match="omni="):
         plan.apply(approve=plan.approval, skip_checks=skipped)
     assert "CreateVpc" not in calls

@@ -15,8 +15,8 @@ from typer.testing import CliRunner
 
 import meshlab
 from fakes import user_clients
-from meshlab.cli import app
 from meshlab.commands.bringup.credentials import credentials
+from meshlab.commands.cli import app
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import SupervisorClient
 from meshlab.live.aws.credentials import AwsCredentials
@@ -102,7 +102,7 @@ def build_user_clients(live: Any, target: Target, folder: Path) -> dict[str, Any
 
 def test_status_drift_and_plans_follow_the_cluster(live: Any, tmp_path: Path) -> None:
     target = live.binding.target
-    assert live.status()["etcd"].state == "unknown"
+    assert live.status()["etcd"].state == "not-built"
     assert live.drift(timeout=60).to_frame().actual["master-1"] == "missing"
     assert live.binding.observe(live).down == ()
     assert not target.cluster_directory(live.name).exists()

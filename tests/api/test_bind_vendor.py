@@ -167,6 +167,9 @@ def start_moto(start: Start, folder: Path) -> tuple[Any, str]:
             InstanceType="t3.large" if machine.name == "master-2" else machine.instance_type,
             SubnetId=subnet["Subnet"]["SubnetId"],
             PrivateIpAddress=machine.address,
+            TagSpecifications=[
+                {"ResourceType": "instance", "Tags": [{"Key": "Name", "Value": machine.name}]}
+            ],
         )
     ec2.close()
     return session, url

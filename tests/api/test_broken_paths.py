@@ -6,7 +6,7 @@ import pytest
 
 import meshlab
 from meshlab.review import review
-from meshlab.simulate import Scenario
+from meshlab.simulate.scenario.scenario import Scenario
 from meshlab.views.panels.failures import FailurePanel
 from meshlab.views.topology.dependencies import find_dependencies
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 import meshlab
-from meshlab.planning.chains import summarize_chains
-from meshlab.planning.reference_date import today
+from meshlab.capacity.chains import summarize_chains
+from meshlab.model.reference_date import today
 from meshlab.views.topology.drawing import TopologyDrawer
 from meshlab.views.topology.shapes import Label
 from support.chain_designs import build_pair
@@ -39,7 +39,8 @@ def test_a_chain_depends_on_what_all_its_replicas_share(chains) -> None:
 def test_a_loss_that_overloads_a_chain_is_a_dependency() -> None:
     busy = build_pair().update("ethereum", requests_per_second=5000)
     needs = busy.chains().dependencies().to_frame().loc["ethereum"]
-    assert needs.loc["dc-1", "stops"] and not needs.loc["worker-2", "stops"]
+    assert needs.loc["dc-1", "stops"]
+    assert needs.loc["worker-2", "stops"] == (not busy.fail("worker-2").states["ethereum"].serving)
     assert (
         needs.loc["worker-2", "failed_fraction"] == busy.fail("worker-2").requests["ethereum"].failed_fraction
     )
@@ -51,7 +52,7 @@ def test_the_table_names_the_loss_and_the_missing_spare(cluster) -> None:
     quiet = cluster.update("tron", **rates).update("ethereum", **rates).add_machine("third", like="worker-2")
     quiet = quiet.update("ethereum", machines=["worker-2", "worker-5", "third"])
     rows = {row.service: row for row in summarize_chains(quiet.topology, today())}
-    assert rows["ethereum"].worst_loss == "site dc-1"
+    assert rows["ethereum"].worst_row.loss.kind == "machine" and rows["ethereum"].load_after_loss == 0.1
     assert rows["tron"].limit_name == "no spare replica"
 
 

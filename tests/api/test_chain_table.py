@@ -13,11 +13,11 @@ from matplotlib.figure import Figure
 
 import meshlab
 from meshlab.api.editor.fields import list_fields
-from meshlab.model.units import humanize_size, parse_with_unit
-from meshlab.planning.chains import HEADINGS, summarize_chains
-from meshlab.planning.report import capacity_plan, compute_answers, html
-from meshlab.planning.report.document import to_plain_text
-from meshlab.reporting.html import keep_dates_whole
+from meshlab.base.reporting.html import keep_dates_whole
+from meshlab.base.units import humanize_size, parse_with_unit
+from meshlab.capacity.chains import HEADINGS, summarize_chains
+from meshlab.capacity.report import capacity_plan, compute_answers, html
+from meshlab.capacity.report.document import to_plain_text
 from meshlab.review.interface import is_specified
 from meshlab.views.whatif_tables import render_chains
 
@@ -67,7 +67,7 @@ def test_unknown_values_are_missing_and_say_what_to_supply() -> None:
     assert all(
         math.isnan(row[name]) for name in ("load_after_loss", "downtime_min_per_year", "usd_per_month")
     )
-    assert result._repr_html_().count(">unknown<") == 3
+    assert result._repr_html_().count(">unknown<") == 4
     assert all(
         f"`{key}`" in " ".join(result.notes) for key in ("max-requests-per-second", "fails", "monthly-cost")
     )
@@ -104,14 +104,14 @@ def test_a_comparison_shows_chains_and_keeps_its_released_columns() -> None:
 def test_the_editor_marks_what_an_edit_changes() -> None:
     edited = BUSY.update("ethereum", requests_per_second=5000)
     markup = render_chains(summarize_chains(edited, DAY), summarize_chains(BUSY, DAY))
-    assert "75 % → ✖ 125 %" in markup and markup.count("→") == 2  # the load, and what runs out first
+    assert (
+        "75 % → ✖ 125 %" in markup and markup.count("→") == 4
+    )  # the level, the load, what runs out first, and the downtime
 
 
 def test_a_click_shows_the_load_of_the_remaining_replica() -> None:
     panel = BUSY.update("ethereum", requests_per_second=5000).fail("worker-2").widget()
-    assert {name: detail for name, _, detail in panel.verdicts()}["ethereum"].startswith(
-        "✖ overloaded, 125 %"
-    )
+    assert {name: detail for name, _, detail in panel.verdicts()}["ethereum"].endswith("peak load 125 %")
     assert re.findall('scope="row"[^>]*>([^<]+)', panel.table())[:3] == ["solana", "ethereum", "tron"]
 
 

@@ -7,7 +7,7 @@ import pytest
 
 import meshlab
 from meshlab.model import spec
-from meshlab.planning.reference_date import resolve_date
+from meshlab.model.reference_date import resolve_date
 from meshlab.review.interface import is_specified
 
 CLUSTER = meshlab.reference()

@@ -161,8 +161,8 @@ def test_public_docstrings_name_each_parameter_and_have_an_example():
     assert len(public) > 30
     for function in public:
         assert ">>>" in function.__doc__, function
-        for name, parameter in inspect.signature(function).parameters.items():
-            if name != "self" and parameter.annotation != "deprecated":
+        for name in inspect.signature(function).parameters:
+            if name != "self":
                 assert name in function.__doc__.partition("Parameters")[2], (function, name)
 
 

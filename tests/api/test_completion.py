@@ -10,14 +10,13 @@ import pytest
 import meshlab
 import meshlab.api
 from meshlab.api.incidents.drill import drill
-from meshlab.keywords import OMITTED
+from meshlab.base.keywords import OMITTED
+from meshlab.capacity.explore.dimensions import list_applicable_dimensions
 from meshlab.model.spec.schemas import cluster as schema
-from meshlab.planning.explore.dimensions import list_applicable_dimensions
-from meshlab.planning.latency import latency, request_latencies
 from meshlab.views.panels.components.panel import Panel
 
-ONLY_OTHER_SPELLINGS = {"Cluster.plan", "PlanningMethods.explore"}
-"""Their keywords are written out; ``**`` takes former names and command-line names."""
+ONLY_OTHER_SPELLINGS = {"PlanningMethods.explore"}
+"""Their keywords are written out; ``**`` takes command-line names."""
 
 
 def list_keywords(function):
@@ -53,7 +52,6 @@ def test_no_public_function_hides_its_keywords():
     [
         (meshlab.Cluster.triage, meshlab.load_incident),
         (meshlab.Cluster.drill, drill),
-        (request_latencies, latency),
     ],
 )
 def test_forwarded_keywords_are_those_of_the_receiver(function, receiver):
@@ -69,13 +67,6 @@ def test_help_describes_spec_keys():
     text = pydoc.render_doc(meshlab.Cluster.add_machine)
     assert "instance_type=..." in text and schema.MachineSpec.model_fields["nat"].description in text
     assert {"memory", "latency", "talos", "seal", "overlay"} <= list_keywords(meshlab.Cluster.update)
-
-
-def test_old_names_work_but_are_not_listed():
-    fault = meshlab.Fault.fail("cp-1", at=1)
-    with pytest.deprecated_call():
-        assert hasattr(fault, "back")
-    assert "back" not in dir(fault) and "targets" in dir(fault)
 
 
 @pytest.mark.long
@@ -96,5 +87,5 @@ def test_ipython_completes_keywords_and_members():
     assert "bandwidth=" in complete("cluster.update('link', ban")
     assert "about=" in complete("cluster.triage(abo")
     assert "cores=" in complete("meshlab.new_cluster('lab', cor")
-    assert complete("cluster.plan(m") & {"migrate_seal=", "make_room="} == {"migrate_seal="}
+    assert "migrate_seal=" in complete("cluster.plan(m")
     assert complete("cluster.") & {"capacity", "machines", "of", "pods_needed"} == {"capacity", "machines"}

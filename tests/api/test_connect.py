@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-import sys
 import zipfile
 from dataclasses import replace
 from pathlib import Path
@@ -15,16 +14,17 @@ from kubernetes import config
 import meshlab
 from fakes import user_clients
 from fakes.running_objects import make_shop_objects, running, servers
+from meshlab.importers.snapshot.kinds import WORKLOAD_KINDS
 from meshlab.incident.graph.objects import guess_workload_name
 from meshlab.live import kubernetes
 from meshlab.live.kube_context import load_context
 from meshlab.live.kubernetes_bound import BoundKubernetesApi
 from meshlab.live.kubernetes_snapshot import list_kind
-from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
 from meshlab.prometheus.client import Prometheus
 from meshlab.prometheus.transport import PrometheusError
 from support import needs
 from support.clock import until
+from support.warm_python import start_warm_python
 
 state = user_clients.state
 pytestmark = [pytest.mark.long, pytest.mark.usefixtures("state")]
@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.long, pytest.mark.usefixtures("state")]
 
 def run(*arguments, code=0):
     result = subprocess.run(
-        [sys.executable, "-m", "meshlab", *map(str, arguments)], capture_output=True, text=True
+        [*start_warm_python(), "-m", "meshlab", *map(str, arguments)], capture_output=True, text=True
     )
     assert result.returncode == code, result.stdout + result.stderr
     return result.stdout

@@ -7,10 +7,10 @@ import json
 import pytest
 
 import meshlab
+from meshlab.capacity.explore import explore
+from meshlab.capacity.explore.dimensions import select_dimensions
+from meshlab.capacity.explore.voters import get_placement, list_placements, with_placement
 from meshlab.model import InputError, MeshlabError
-from meshlab.planning.explore import explore
-from meshlab.planning.explore.dimensions import select_dimensions
-from meshlab.planning.explore.voters import get_placement, list_placements, with_placement
 
 STARTER = meshlab.starter()
 MOVED = STARTER.update("cp-3", site="on-prem")

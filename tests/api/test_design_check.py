@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 import meshlab
-from meshlab.model.spec import data_file
+from meshlab.model.components.settings import AcceptedRisk
+from meshlab.model.spec import data_file, parse
 
 pytestmark = [pytest.mark.long, pytest.mark.filterwarnings("ignore::UserWarning")]
 
@@ -57,10 +59,11 @@ def test_a_slow_network_card_is_one_problem() -> None:
     assert len(problems) == 1 and "worker-1" in problems[0]
 
 
-def test_the_notes_name_new_services_and_single_replicas() -> None:
+def test_a_passed_check_names_new_services_and_single_replicas() -> None:
     cluster = meshlab.reference().add_workload("indexer", replicas=2, cores=0.1, memory="1GiB")
-    notes = " ".join(cluster.check(against="reference").to_dict()["notes"])
-    assert all(name in notes for name in ("indexer", "solana", "ethereum", "tron"))
+    document = cluster.check(against="reference").to_dict()
+    assert any("indexer" in note for note in document["notes"])
+    assert all(name in document["answer"] for name in ("solana", "ethereum", "tron"))
 
 
 def test_an_earlier_date_counts_only_within_the_horizon() -> None:
@@ -187,6 +190,18 @@ def test_a_changed_client_names_the_data_that_is_erased_and_kept() -> None:
 def test_an_option_in_the_comment_can_be_pasted() -> None:
     cluster = with_data_disk(meshlab.load("hardened"), "worker-6", "15TB")
     assert "`--resync tron@worker-6`" in cluster.check(against="hardened").to_markdown(verbose=True)
+
+
+@pytest.mark.parametrize("has_base", [False, True])
+def test_a_spec_that_plan_refuses_fails_unless_another_tool_builds_the_cluster(has_base: bool) -> None:
+    text = data_file("starter.yaml").read_text().replace("6443, sources: [", "6443, sources: [0.0.0.0/0, ")
+    refused = meshlab.load(parse(text))
+    base = refused if has_base else None
+    result = refused.check(against=base)
+    assert not (result.passed or result.to_dict()["passed"] or result.to_frame().loc["plan", "passed"])
+    risk = AcceptedRisk(rule="no-bring-up", reason="Terraform builds it.")
+    accepted = replace(refused.topology, accepted_risks=(*refused.topology.accepted_risks, risk))
+    assert meshlab.load(accepted).check(against=base).to_frame().loc["plan", "passed"]
 
 
 def test_a_refused_transition_fails_although_both_designs_are_good() -> None:

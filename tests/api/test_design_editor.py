@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 import threading
 from collections.abc import Iterator
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,11 +14,9 @@ from ipywidgets import Widget
 
 import meshlab
 from meshlab import Cluster, InputError, State
-from meshlab.api.editor import panel as editor_module
 from meshlab.api.editor.fields import choose_copy_name
 from meshlab.api.editor.panel import DesignEditor
 from meshlab.api.editor.purchases import render_purchases
-from meshlab.planning.whatif import WhatIfEvaluator
 from meshlab.views.panels import whatif
 from meshlab.views.panels.components.panel import STALE_CSS_CLASS
 from support.clock import WAIT_TIMEOUT_S
@@ -30,8 +27,7 @@ SAMPLES = 200
 
 @pytest.fixture(autouse=True)
 def few_samples(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[None]:
-    for module in (editor_module, whatif):
-        monkeypatch.setattr(module, "WhatIfEvaluator", partial(WhatIfEvaluator, samples=SAMPLES))
+    monkeypatch.setattr(whatif.WhatIfPanel, "samples", SAMPLES)
     monkeypatch.chdir(tmp_path)
     yield
     for thread in threading.enumerate():
@@ -253,7 +249,7 @@ def test_comparison_agrees_with_the_other_analyses() -> None:
         .to_frame()
         .loc["today"]
     )
-    downtime = cluster.availability().to_frame()["downtime_min_per_year"].sum()
+    downtime = cluster.availability().to_frame().loc["solana", "downtime_min_per_year"]
     # By 2030, this Lighthouse lacks a fork.
     assert row["upgraded_downtime_min_per_year"] == pytest.approx(downtime)
     assert row["usd_per_month"] == cluster.cost(samples=SAMPLES).total_usd_per_month

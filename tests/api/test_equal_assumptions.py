@@ -8,10 +8,10 @@ from datetime import date
 import pytest
 
 import meshlab
+from meshlab.capacity.explore import Limits, explore
+from meshlab.capacity.explore.regions import spread_over_regions
+from meshlab.capacity.forecast.exhaustion import list_exhaustions
 from meshlab.model.network.internet import get_internet_routes
-from meshlab.planning.capacity.exhaustion import list_exhaustions
-from meshlab.planning.explore import Limits, explore
-from meshlab.planning.explore.regions import spread_over_regions
 
 REFERENCE = meshlab.reference()
 SYSTEM_DISK = {"name": "sda", "size": "480GB", "medium": "ssd", "system": True}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from pathlib import Path
 
 import pandas as pd
@@ -154,6 +155,7 @@ def test_edits_survive_other_options(saved: Path) -> None:
 
 def test_evidence_is_found_again_in_a_longer_log(saved: Path, tmp_path: Path) -> None:
     write_api_outage(tmp_path / "again" / "bundle", preceding_lines=5)
+    shutil.rmtree(saved / "sources")
     analyse_files([tmp_path / "again"], saved)
     cause = get_first_cause(saved)
     assert (cause["name"], cause["quote"]["line"]) == (WRITTEN, 6) and cause["quote"]["file"].endswith(
@@ -162,6 +164,7 @@ def test_evidence_is_found_again_in_a_longer_log(saved: Path, tmp_path: Path) ->
 
 
 def test_lost_evidence_is_quoted_as_saved(saved: Path, tmp_path: Path) -> None:
+    shutil.rmtree(saved / "sources")
     analyse_files([write_kubelet_log(tmp_path / "again", API_ERROR, 21, 30.0)], saved)
     assert get_first_cause(saved)["quote"]["line"] is None
     assert "bad policy" in meshlab.load_incident(saved).report(tmp_path / "report.md").read_text()
@@ -169,6 +172,7 @@ def test_lost_evidence_is_quoted_as_saved(saved: Path, tmp_path: Path) -> None:
 
 def test_edits_do_not_apply_to_another_incident_in_the_folder(saved: Path, tmp_path: Path) -> None:
     next_week = write_kubelet_log(tmp_path / "other", API_ERROR, 21, 30.0, START_S + 7 * 86400)
+    shutil.rmtree(saved / "sources")
     summary = analyse_files([next_week], saved).summary
     assert WRITTEN not in summary["headline"] and len(summary["unapplied_edits"]) == 1
 

@@ -176,7 +176,7 @@ def test_plot_widget_and_markdown(example, tmp_path):
     assert len(ax.containers) == len(example.to_frame())
     assert "slow fdatasync" in example.widget().widget().children[-1].value
     path = example.report(tmp_path / "new" / "report.md")
-    assert isinstance(path, Path) and {file.name for file in path.parent.iterdir()} == {
+    assert isinstance(path, Path) and {file.name for file in path.parent.glob("[!.]*")} == {
         "report.md",
         "report-appendix.md",
         "report-figure.png",

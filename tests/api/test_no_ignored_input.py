@@ -12,11 +12,11 @@ from pydantic import BaseModel
 
 import meshlab
 from meshlab.api.design import get_topology_fields
+from meshlab.base.parsing import parse_yaml, strip_positions
 from meshlab.model import Distribution
-from meshlab.model.parsing import parse_yaml, strip_positions
 from meshlab.model.spec import parse
 from meshlab.model.spec.schemas.cluster import Spec
-from meshlab.simulate import parse_scenario
+from meshlab.simulate.scenario.file import parse_scenario
 
 SPEC = """
 meshlab: v1
@@ -185,6 +185,7 @@ EXTREMES = [
     ("workloads.1.planned-restarts", "1/d", "availability"),
     ("workloads.1.software-faults", "1/d", "availability"),
     ("workloads.1.bad-changes", "1/d", "availability"),
+    ("workloads.1.proxy.outages", "1/d", "availability", {"workloads.1.proxy": {"retries": 1}}),
     (
         "workloads.1.dns-outages",
         "1/d",
@@ -252,6 +253,7 @@ PLAN_ONLY = {
     "workloads.extra-ports.port",
     "workloads.run-as-user",
     "firewalls.egress.ports",
+    "backups.every",
     "orchestrator.backup-every",
     "orchestrator.workers-at-once",
     "raft-groups.backup-every",
@@ -292,7 +294,7 @@ PURCHASING_ONLY = {
     "workloads.containers.memory",
     "workloads.containers.memory-limit",
 }
-"""``tests/planning`` checks these."""
+"""``tests/capacity`` checks these."""
 
 
 def build_cluster(changes: str) -> meshlab.Cluster:

@@ -12,6 +12,7 @@ from ipywidgets import Widget
 import meshlab
 from meshlab.api.editor.panel import DesignEditor
 from meshlab.model import Distribution
+from meshlab.model.profiles.clients import get_deployment
 from meshlab.model.spec import data_file
 from meshlab.review.blockers import list_blockers
 
@@ -141,7 +142,7 @@ def test_a_cluster_is_built_from_nothing():
     )
     assert [machine.zone for machine in cluster.control_plane] == [f"eu-central-1{z}" for z in "abc"]
     assert cluster["fra--ams"].latency.quantile(0.5) == pytest.approx(0.004)
-    assert cluster.fail("ams-uplink-1").to_frame().loc["hoodi", "state"] == "degraded"
+    assert cluster.fail("ams-uplink-1").workloads().loc["hoodi", ["state", "ready"]].tolist() == ["up", 1]
     assert get_bill(cluster).filter(like="rent of").sum() == 800
 
 
@@ -218,9 +219,11 @@ def add_chain(role, **fields):
 def test_a_new_chain_is_complete_and_fits_its_machine(role):
     cluster = add_chain(role)
     chain = cluster["added"]
-    assumed = {gap.partition(":")[0] for gap in chain.gaps} - {"consensus-image"}
+    assumed = {gap.partition(":")[0] for gap in chain.gaps}
     assert assumed == {"image", "cores", "memory", "storage"}
-    assert chain.consensus_image == meshlab.reference()[role].consensus_image
+    # The default consensus client has every known fork, so the spec leaves its image to that default.
+    assert chain.consensus_image == ""
+    assert get_deployment(chain).consensus_image == meshlab.reference()[role].consensus_image
     assert (chain.image, chain.cores) == (meshlab.reference()[role].image, 7)
     assert chain.memory >= 30 * 2**30 and chain.storage > 2e12
     assert cluster.chains().to_frame().loc["added", "usd_per_month"] > 0
@@ -235,6 +238,8 @@ def test_a_new_chain_gets_no_value_that_the_tables_lack():
 @pytest.mark.parametrize("omitted", [{}, {"image": None}])
 def test_default_images_are_checked_for_forks(omitted):
     cluster = add_chain("ethereum", chain_network="hoodi").update("added", consensus_image=None, **omitted)
+    fork = {"chain": "ethereum", "network": "hoodi", "fork": "Later", "date": "2026-12-30"}
+    cluster = cluster.update(cluster.name, forks=[fork | {"client": "lighthouse", "minimum": "99.0.0"}])
     blockers = list_blockers(cluster.topology, ["added"], date(2027, 1, 1))
     assert "chain-client-too-old" in {finding.rule for finding in blockers}
 

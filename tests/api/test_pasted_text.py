@@ -8,9 +8,9 @@ import pytest
 
 import meshlab
 from meshlab.api.result import Table
+from meshlab.capacity.cost.price_notes import list_bill_notes
 from meshlab.model.spec import data_file, parse
-from meshlab.planning.cost.price_notes import list_bill_notes
-from meshlab.simulate import parse_scenario
+from meshlab.simulate.scenario.file import parse_scenario
 
 SPEC = """\
 meshlab: v1

@@ -21,7 +21,7 @@ import meshlab
 from fakes import fake_operations
 from fakes.fake_operations import FakeCloud, make_fast_target, make_plan, make_step
 from meshlab.api.provisioning.plans import ClusterPlan
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.live.clients import Clients
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import CheckFailed, InputError, LiveError, State
@@ -46,6 +46,7 @@ from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.workspace import ClientsRequired, Workspace
 from support.clock import until
+from support.provision.crash_points import get_fake_runner
 
 CLUSTER = reference()
 Planner = Callable[..., ClusterPlan]
@@ -133,7 +134,7 @@ def test_a_killed_runner_is_replaced_and_obeys_the_stop_point(
 ) -> None:
     monkeypatch.setenv("MESHLAB_TEST_KILL", "inside-effect:a")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(fake_system.path / "killed"))
-    command = (sys.executable, str(Path(fake_operations.__file__).parents[1] / "fake_runner.py"))
+    command = get_fake_runner()
     plan = plan_factory("a", "b").plan
     detached = replace(target, clients=None)
     with Journal(Workspace.ensure(target, "hybrid").journal) as journal:
@@ -367,7 +368,7 @@ def test_the_display_names_target_mode_and_phrase_and_escapes_text(plan_factory:
         ({"destroy": "no"}, "True or False"),
         ({"upgrade": "1.14"}, "'talos' or 'kubernetes'"),
         ({"destroy": True, "rotate_jwt": True}, "rotate_jwt="),
-        ({"save": "etcd"}, "bind"),
+        ({"snapshot": "etcd"}, "bind"),
     ],
 )
 def test_invalid_options_are_named(options: dict[str, Any], pattern: str) -> None:

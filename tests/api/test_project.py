@@ -8,9 +8,9 @@ import pytest
 from typer.testing import CliRunner
 
 import meshlab
-from meshlab.cli import app
+from meshlab.capacity.usage.limits import get_effective_limit, list_measurements
+from meshlab.commands.cli import app
 from meshlab.model.spec import data_file
-from meshlab.planning.usage.limits import get_effective_limit, list_measurements
 
 DAY = "2027-01-03"
 

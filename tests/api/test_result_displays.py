@@ -14,11 +14,11 @@ import pytest
 import meshlab
 import meshlab.api
 from meshlab.api.result import NotApplicable, Result, Table, as_warnings
+from meshlab.base.messages.warning_note import WarningNote
+from meshlab.base.units import humanize_duration
+from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage, find_unknown_storage
 from meshlab.commands.screen import format_result
 from meshlab.model.dependencies.operator_access import ACCESS_LOST
-from meshlab.model.messages.warning_note import WarningNote
-from meshlab.model.units import humanize_duration
-from meshlab.planning.capacity.unknown_storage import describe_unknown_storage, find_unknown_storage
 from meshlab.review.blockers import list_blockers
 
 DAY = "2026-12-01"
@@ -137,8 +137,17 @@ def test_an_unknown_size_never_holds():
         sizing.status == capacity.headroom.status == comparison.to_frame()["n_plus_one"].item() == "unknown"
     )
     assert check.to_frame().loc["capacity", "after"] != "holds"
-    for result in (sizing, capacity, check, comparison, HOODI.chains(on=DAY)):
+    for result in (sizing, capacity, check, comparison):
         assert describe_unknown_storage(HOODI) in result.title
+
+
+def test_an_unknown_size_leaves_the_first_limit_of_a_chain_open():
+    """The title of `chains` is about losses, which the size does not affect. Only a column is in doubt."""
+    chains = HOODI.chains(on=DAY)
+    warning = f"{describe_unknown_storage(HOODI)}."
+    assert warning in [note for note in chains.notes if isinstance(note, WarningNote)]
+    cell = chains._display_frame().loc["ethereum", "runs out first"]
+    assert "or earlier" in cell or "unknown" in cell
 
 
 def test_the_advised_rows_make_the_size_known():
@@ -350,6 +359,6 @@ def test_the_odd_timeout_is_in_the_data_but_not_in_the_headline():
 def test_short_failures_that_are_hours_apart_are_not_reported_as_one():
     faults = [{"at": at, "fail": "worker-2", "for": "20m"} for at in ("1m", "6h")]
     outage = ETHEREUM.simulate({"name": "twice", "horizon": "8h", "faults": faults}, replicates=1)
-    [run] = outage._courses["ethereum"].runs
-    assert 0 < run.failing_total_s < 240 < 5 * 3600 < run.failing_s
-    assert humanize_duration(run.failing_total_s) in outage.title
+    row = outage.to_frame().loc["ethereum"]
+    assert 0 < row.degraded_p50_s < 240 < 5 * 3600 < row.recovered_at_p50_s
+    assert humanize_duration(row.degraded_p50_s) in outage.title

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import errno
 import os
 from dataclasses import replace
 from pathlib import Path
@@ -13,7 +14,7 @@ from typer.testing import CliRunner
 import meshlab
 from meshlab.api.editor.panel import DesignEditor
 from meshlab.api.project import spec_file
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.model.spec import data_file
 
 TEXT = "# Ask Ann first.\n" + data_file("starter.yaml").read_text(encoding="utf-8")
@@ -133,9 +134,16 @@ def test_no_other_save_comes_between_the_check_and_the_write(monkeypatch):
         finally:
             os.close(descriptor)
 
-    monkeypatch.setattr(spec_file, "replace_file", try_to_lock)
-    with pytest.raises(BlockingIOError):
+    monkeypatch.setattr(spec_file.PendingSave, "_refuse_outside_change", try_to_lock)
+    with pytest.raises(meshlab.InputError, match=os.strerror(errno.EWOULDBLOCK).lower()):
         meshlab.load().save()
+
+
+def test_a_read_only_spec_is_refused():
+    SPEC.chmod(0o444)
+    with pytest.raises(meshlab.InputError, match="read-only"):
+        meshlab.reference().save(SPEC)
+    assert read_files() == {"cluster.yaml": TEXT}
 
 
 @pytest.mark.parametrize(

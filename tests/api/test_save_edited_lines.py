@@ -42,5 +42,6 @@ def test_the_editor_keeps_comments_and_line_endings(newline: str, tmp_path: Path
     original = f"# Zürich 🏔\n{STARTER}".replace("\n", newline).encode()
     (tmp_path / "cluster.yaml").write_bytes(original)
     editor = DesignEditor(meshlab.load(tmp_path / "cluster.yaml"))
+    talos = editor.cluster.topology.versions.talos
     editor.edit(editor.cluster.update("versions", talos="v1.13.8"), "changed the version")
-    assert editor.save().read_bytes() == original.replace(b"v1.13.9", b"v1.13.8")
+    assert editor.save().read_bytes() == original.replace(talos.encode(), b"v1.13.8")

@@ -13,17 +13,20 @@ import meshlab
 from meshlab.api.analysis.failures import SteadyState
 from meshlab.api.live.assessment import Assessment
 from meshlab.api.live.initial_state import InitialClusterState
+from meshlab.base.environment.clock import today
+from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
+from meshlab.capacity.explore.workers import add_worker
+from meshlab.capacity.forecast.overloads import list_overloads
+from meshlab.capacity.regressions import answer_questions
+from meshlab.importers.snapshot import Snapshot
+from meshlab.importers.snapshot.records import kubernetes_record
 from meshlab.model import State
 from meshlab.model.chains.load import build_chain_load
-from meshlab.model.environment.clock import today
 from meshlab.model.platform.budgets import find_budget
-from meshlab.model.snapshot import Snapshot
-from meshlab.model.snapshot.records import kubernetes_record
-from meshlab.planning.capacity.overloads import list_overloads
-from meshlab.planning.explore.workers import add_worker
-from meshlab.planning.regressions import DesignResults, compare_results
+from meshlab.model.resolved_design import resolve
 from meshlab.review import review
-from meshlab.simulate import load_scenario, simulate
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.file import load_scenario
 
 MAIN, CANARY = "ethereum", "ethereum-canary"
 YEAR_S = 365 * 86_400.0
@@ -78,7 +81,9 @@ def collect_answers(cluster, lost):
     }
     return answers | {
         "budget": f"{budget.name} {budget.limit}",
-        "overloads": str([item for item in list_overloads(cluster, today(), 365) if item.workload == MAIN]),
+        "overloads": str(
+            [item for item in list_overloads(resolve(cluster.topology), 365) if item.workload == MAIN]
+        ),
         "advise": str(cluster.advise(lost).format_chain_warnings()),
     }
 
@@ -124,17 +129,15 @@ def test_a_service_counts_once_in_sums_and_a_split_passes_the_check(pair):
     parts = split(pair)
     frame = meshlab.compare({"whole": pair, "parts": parts}, samples=100).to_frame()
     pd.testing.assert_series_equal(frame.loc["whole"], frame.loc["parts"], check_names=False)
-    whole, parts = (DesignResults(design, today(), 5 * YEAR_S) for design in (pair, parts))
-    for answer in compare_results(whole, parts, None):
+    whole, parts = (EvaluatedDesign(resolve(design), Conditions(5 * YEAR_S)) for design in (pair, parts))
+    for answer in answer_questions(whole, parts, None):
         assert (answer.after, answer.problems) == (answer.before, ())
 
 
 @pytest.mark.parametrize("removed", [MAIN, CANARY])
 def test_removing_either_workload_fails_the_check(pair, removed):
-    before, after = (DesignResults(d, today(), YEAR_S) for d in (split(pair), split(pair).remove(removed)))
-    assert "downtime" in [
-        answer.question for answer in compare_results(before, after, None) if answer.problems
-    ]
+    frame = split(pair).remove(removed).check(against=split(pair), horizon="1y").to_frame()
+    assert not frame.loc["downtime", "passed"]
 
 
 def test_every_workload_keeps_its_row_and_the_service_is_named(pair):
@@ -152,15 +155,15 @@ def test_every_workload_keeps_its_row_and_the_service_is_named(pair):
 
 def test_requests_add_up_and_the_lowest_stated_limit_counts(pair):
     whole = pair.update(MAIN, requests_per_second=3000, max_requests_per_second=4000)
-    for limit, expected in ((2000, 1.5), (0, 0.75)):
+    for limit, state, expected in ((2000, "down", 1.5), (0, "up", 0.75)):
         row = split(whole, max_requests_per_second=limit).fail(MAIN).workloads().loc[MAIN]
-        assert (row["state"], row["ready"], row["load"]) == ("degraded", 1, expected)
+        assert (row["state"], row["ready"], row["load"]) == (state, 1, expected)
 
 
 def test_a_workload_is_no_spare_before_it_starts(pair):
     whole = pair.update(MAIN, requests_per_second=3000, max_requests_per_second=4000)
-    assert not list_overloads(split(whole), today(), 30)
-    [overload] = list_overloads(split(whole, starts=f"{today().year + 2}-01-01"), today(), 30)
+    assert not list_overloads(resolve(split(whole).topology), 30)
+    [overload] = list_overloads(resolve(split(whole, starts=f"{today().year + 2}-01-01").topology), 30)
     assert overload.date == today()
 
 
@@ -208,7 +211,7 @@ def test_an_unready_replica_leaves_no_tolerance_in_any_row(pair):
         SteadyState(split(pair, not_ready=("worker-5",)), ()),
     ):
         rows = result.to_frame().loc[[MAIN, CANARY], ["state", "tolerates"]]
-        assert rows.to_numpy().tolist() == [["degraded", 0]] * 2
+        assert rows.to_numpy().tolist() == [["up", 0]] * 2
 
 
 def test_a_chain_at_its_min_ready_has_no_spare(pair):

@@ -7,8 +7,8 @@ import pytest
 
 import meshlab
 from fakes.running_objects import make_shop_objects, running
-from meshlab.model.snapshot import Coverage, Outcome, kubernetes_record
-from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
+from meshlab.importers.snapshot import Coverage, Outcome, kubernetes_record
+from meshlab.importers.snapshot.kinds import WORKLOAD_KINDS
 
 NAMESPACES = ("kube-system", "shop")
 

@@ -13,10 +13,10 @@ import pytest
 import meshlab
 from meshlab.api.live.cluster_status import ClusterStatus
 from meshlab.api.live.managed_state import read_chain_state
+from meshlab.importers.snapshot import Snapshot
+from meshlab.importers.snapshot.records import kubernetes_record
 from meshlab.live.target import Target
 from meshlab.model import LiveError
-from meshlab.model.snapshot import Snapshot
-from meshlab.model.snapshot.records import kubernetes_record
 from meshlab.provision.manifests.chains import build_labels, build_service
 from meshlab.provision.state.connections import Connections
 

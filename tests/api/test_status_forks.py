@@ -8,8 +8,8 @@ import pytest
 
 import meshlab
 from meshlab.api.live.cluster_status import ClusterStatus
-from meshlab.model.snapshot import Snapshot
-from meshlab.model.snapshot.records import kubernetes_record
+from meshlab.importers.snapshot import Snapshot
+from meshlab.importers.snapshot.records import kubernetes_record
 from meshlab.provision.manifests.chains import NETWORK_LABEL, build_labels
 
 HARDENED = meshlab.load("hardened").topology
@@ -17,8 +17,8 @@ DECEMBER_26, DECEMBER_27 = "1798243200", "1798329600"
 """31 and 30 days before Amsterdam."""
 
 
-def read_status(*tags, labels=None, topology=HARDENED):
-    """Return the status of Ethereum pods with these geth tags."""
+def read_status(*tags, labels=None, topology=HARDENED, repository="ethereum/client-go"):
+    """Return the status of Ethereum pods with these tags of the execution client."""
     pods = [
         {
             "metadata": {
@@ -29,8 +29,8 @@ def read_status(*tags, labels=None, topology=HARDENED):
             "spec": {
                 "nodeName": machine,
                 "containers": [
-                    {"name": "ethereum", "image": f"ethereum/client-go:{tag}"},
-                    {"name": "consensus", "image": "sigp/lighthouse:v8.3.3"},
+                    {"name": "ethereum", "image": f"{repository}:{tag}"},
+                    {"name": "consensus", "image": "sigp/lighthouse:v9.0.0"},
                 ],
             },
         }
@@ -52,18 +52,23 @@ def test_replica_that_a_rollout_has_not_reached_is_named(monkeypatch):
     assert list_verdicts(status) == {
         "v1.17.12": ("ready", ["ethereum-0-0"]),
         "v1.17.11": ("lacks", ["ethereum-1-0"]),
-        "v8.3.3": ("lacks", ["ethereum-0-0", "ethereum-1-0"]),
+        "v9.0.0": ("ready", ["ethereum-0-0", "ethereum-1-0"]),
     }
     (warning,) = status.forks.warnings
     assert "ethereum-1-0" in warning and "ethereum/client-go:v1.17.12" in warning
     assert {warning, *status.forks.reminders} <= set(status.notes)
-    assert status.to_dict()["forks"]["table_date"] in status.forks.reminders[-1]
 
 
 @pytest.mark.parametrize(("now", "count"), [(DECEMBER_26, 0), (DECEMBER_27, 1)])
-def test_consensus_client_becomes_a_warning_near_the_fork(monkeypatch, now, count):
+def test_the_latest_release_becomes_a_warning_near_the_fork(monkeypatch, now, count):
     monkeypatch.setenv("SOURCE_DATE_EPOCH", now)
-    assert len(read_status("v1.17.12").forks.warnings) == count
+    assert len(read_status("v2.12.1", repository="paradigmxyz/reth").forks.warnings) == count
+
+
+def test_a_reminder_has_the_date_of_the_table(monkeypatch):
+    monkeypatch.setenv("SOURCE_DATE_EPOCH", DECEMBER_26)
+    status = read_status("v2.12.1", repository="paradigmxyz/reth")
+    assert status.to_dict()["forks"]["table_date"] in status.forks.reminders[-1]
 
 
 @pytest.mark.parametrize(

@@ -11,9 +11,9 @@ from meshlab.api.live.backup_status import Backup, BackupStatus
 from meshlab.api.live.cluster_status import ClusterStatus
 from meshlab.api.live.managed_state import ManagedState
 from meshlab.commands.screen import format_result
+from meshlab.importers.snapshot import Coverage, Outcome, Snapshot
 from meshlab.model import Disk
 from meshlab.model.hardware.missing_disks import find_missing_disks
-from meshlab.model.snapshot import Coverage, Outcome, Snapshot
 
 
 @pytest.fixture(scope="module")

@@ -7,8 +7,8 @@ import pytest
 import meshlab
 from meshlab.api.live.cluster_status import ClusterStatus
 from meshlab.api.live.managed_state import ManagedState
-from meshlab.model.snapshot import Coverage, Outcome, Snapshot
-from meshlab.model.snapshot.records import Health, kubernetes_record, system_record
+from meshlab.importers.snapshot import Coverage, Outcome, Snapshot
+from meshlab.importers.snapshot.records import Health, kubernetes_record, system_record
 from meshlab.provision.state.records import Outcome as RunOutcome
 
 TOPOLOGY = meshlab.load("hardened").topology

@@ -8,7 +8,7 @@ import pytest
 
 import meshlab
 from meshlab.api.arguments import explain_call_errors
-from meshlab.keywords import OMITTED
+from meshlab.base.keywords import OMITTED
 
 CLUSTER = meshlab.load("starter")
 WRONG_VALUES = [object(), -1, math.nan, "x?", [None], {"x": 1}, pd.DataFrame({"a": [1, 2]}), pd.NaT]

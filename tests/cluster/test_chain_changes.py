@@ -71,7 +71,7 @@ class Operator:
 
     def plan(self, *options):
         result = self.run("plan", *options)
-        assert result.returncode == 0, result.stderr
+        assert result.returncode in (0, 1), result.stderr  # With 1, it shows the plan of a failed run.
         return json.loads(result.stdout)
 
     def apply(self, *options, erases=(), succeeds=True):
@@ -104,11 +104,15 @@ class Operator:
         return (volume / "geth/geth/nodekey").read_text() if any(volume.iterdir()) else None
 
 
+@pytest.fixture(scope="module")
+def installed_python(tmp_path_factory):
+    return install_wheel(tmp_path_factory.mktemp("venv"))
+
+
 @pytest.fixture
-def project(real_cluster, geth, tmp_path, monkeypatch):
-    python = install_wheel(tmp_path / "venv")
+def project(real_cluster, geth, installed_python, tmp_path, monkeypatch):
     monkeypatch.delenv("PYTHONPATH", raising=False)
-    monkeypatch.setenv("PATH", str(python.parent), prepend=os.pathsep)
+    monkeypatch.setenv("PATH", str(installed_python.parent), prepend=os.pathsep)
     monkeypatch.setenv("MESHLAB_STATE", str(tmp_path / "state"))
     (project := tmp_path / "project").mkdir()
     subprocess.run(["meshlab", "init"], cwd=project, check=True)
@@ -177,7 +181,7 @@ def check_no_outage(cluster, chain, frozen):
     service_client.check_no_outage([request for request in requests if not is_from_frozen_replica(request)])
 
 
-def upgrade_with_the_notebook(operator, tmp_path, monkeypatch):
+def upgrade_with_the_notebook(operator, python, tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(ROOT / "tests/notebooks")
     import notebook_lab as lab
     from plan_panel import PlanPanel
@@ -187,10 +191,8 @@ def upgrade_with_the_notebook(operator, tmp_path, monkeypatch):
     notebook = operator.project / "notebooks/07-change-it.ipynb"
     bind_notebook(notebook, kubeconfig=operator.cluster.kubeconfig)
     replace_code(notebook, {"UPGRADES = {": f"UPGRADES = {{{OLD!r}: {NEW!r}, "})
-    require_installation(notebook, tmp_path)
-    server = lab.JupyterLabServer(
-        notebook.parent, tmp_path / "jupyter", python=str(tmp_path / "venv/bin/python")
-    )
+    require_installation(notebook, python.parents[1])
+    server = lab.JupyterLabServer(notebook.parent, tmp_path / "jupyter", python=str(python))
     try:
         with lab.open_notebook(server, notebook.name) as tab:
             lab.run_all(tab)
@@ -264,7 +266,9 @@ def move_and_resync(operator):
 @pytest.mark.parametrize(
     "is_full", [False, pytest.param(True, marks=pytest.mark.nightly)], ids=["short", "full"]
 )
-def test_the_service_always_has_a_current_block(operator, real_cluster, geth, tmp_path, monkeypatch, is_full):
+def test_the_service_always_has_a_current_block(
+    operator, real_cluster, geth, installed_python, tmp_path, monkeypatch, is_full
+):
     operator.chain.fill_volume_as_root("w-1")
     key = operator.get_node_key("w-1")
     (operator.project / "geth.toml").write_text(ADMIN_CONFIG)
@@ -285,7 +289,7 @@ def test_the_service_always_has_a_current_block(operator, real_cluster, geth, tm
     assert operator.list_pods()["w-1"]["metadata"]["uid"] == first["metadata"]["uid"]
     real_cluster.wait_until_ready(2, "pods", "--namespace=chains")
 
-    upgrade_with_the_notebook(operator, tmp_path, monkeypatch)
+    upgrade_with_the_notebook(operator, installed_python, tmp_path, monkeypatch)
     assert operator.list_images() == {"w-1": NEW, "w-2": NEW} and operator.get_node_key("w-1") == key
     check_geth_resumed(operator, "w-1")
     if is_full:

@@ -10,7 +10,7 @@ import pytest
 from typer.testing import CliRunner
 
 import meshlab
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.model import LiveError
 from meshlab.provision.manifests.storage import build_local_volume, build_storage_class
 from meshlab.provision.ownership import NotOwned

@@ -109,7 +109,8 @@ def count(url, expression):
 
 
 def stay_quiet_after_a_rollout(url, live):
-    until(lambda: count(url, "up == 1") == count(url, "up") == 4 + 3 + 1, "all targets", pause_s=2)
+    up = 'up{job!="meshlab-kubelet"}'  # This Prometheus has no token.
+    until(lambda: count(url, f"{up} == 1") == count(url, up) == 4 + 3 + 1, "all targets", pause_s=2)
     assert count(url, "etcd_server_has_leader == 1") == 1
 
     apply(live.update("ethereum", image=NEW).update("vault-server", memory="600MiB"))

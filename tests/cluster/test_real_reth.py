@@ -22,7 +22,8 @@ from support.real_workloads import apply, removing_workloads, write_spec
 
 pytestmark = pytest.mark.nightly
 
-RETH_IMAGE, RELAY_IMAGE = "example/reth:test", "example/lighthouse:test"
+RETH_IMAGE, RELAY_IMAGE = "example/reth:v2.12.0", "example/lighthouse:test"
+"""Plans refuse an earlier Reth on a new private network. The test itself also suits those."""
 IN_CHAINS = "--namespace=chains"
 POD = "pod/ethereum-0"
 DEADLINE_S = 600
@@ -159,7 +160,7 @@ def test_reth_follows_a_private_network_and_restarts_on_its_data(geth, reth, rea
             advertised = read_advertised_node(replica, "first")
             assert f"@{replica.node.address}:30303" in advertised
 
-            # Reth may never start again if it stops during its first pruning (docs/conformance-live.md).
+            # Before 2.12, Reth may never start again if it stops during its first pruning.
             until(replica.has_pruned, "the first pruning", DEADLINE_S, pause_s=2)
             before, stored = restart(replica, delete_pod)
             assert stored >= before

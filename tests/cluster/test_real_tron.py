@@ -8,8 +8,11 @@ from __future__ import annotations
 import json
 import re
 import sys
+import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from http.client import HTTPConnection
 
 import pytest
 
@@ -17,10 +20,12 @@ import meshlab
 from meshlab.model import LiveError
 from meshlab.model.chains.replicas import list_replicas
 from meshlab.model.profiles.deployment import FILES_PATH
+from meshlab.model.profiles.tron import TRON
 from meshlab.provision.manifests import initial_data
 from support.archive_server import format_checksum, serve_archive
-from support.clock import until
+from support.clock import WAIT_TIMEOUT_S, until
 from support.real_cluster import images, programs, sandbox
+from support.real_cluster.cluster import is_ready
 from support.real_cluster.node import GATEWAY
 from support.real_cluster.private_tron import NETWORK, WITNESS, JavaTron, archive_database, call, get_height
 from support.real_workloads import apply, removing_workloads, write_spec
@@ -30,6 +35,7 @@ pytestmark = pytest.mark.nightly
 IMAGE = "example/full-node:built"
 POD = ("--namespace=chains", "pod/tron-0")
 ARCHIVED_HEIGHT = 2
+CALLERS = 200
 GET_BLOCK_ONE = """
 import grpc, sys
 print(grpc.insecure_channel(sys.argv[1]).unary_unary("/protocol.Wallet/GetBlockByNum2")(b"\\x08\\x01", 30).hex())
@@ -123,6 +129,47 @@ def check_the_apis(replica):
     assert (replica.volume / "database/block").stat().st_uid != 0 and not (replica.volume / "logs").exists()
 
 
+def check_the_height_for_the_probe(replica):
+    """When the API is too busy to answer, the readiness probe takes a change in this line for progress."""
+    [container] = TRON.deployment.containers
+    command = ("exec", *POD, "--container=tron", "--", "bash", "-c", container.height_command)
+    [first] = replica.cluster.kubectl(*command).splitlines()
+    assert float(first.split()[1]) > ARCHIVED_HEIGHT
+    until(lambda: replica.cluster.kubectl(*command).strip() != first, "a new height", pause_s=1)
+
+
+def stay_ready_with_keep_alive_callers(replica):
+    """By default, java-tron accepts 50 connections, and the probe's own would wait behind the callers'."""
+    [pod] = replica.cluster.get(*POD)
+    probe = pod["spec"]["containers"][0]["readinessProbe"]
+    removal_s = (probe["failureThreshold"] + 1) * max(probe["periodSeconds"], probe["timeoutSeconds"])
+    address = replica.get_address("rpc")
+    with ExitStack() as stack:
+        callers = [stack.enter_context(closing(HTTPConnection(address, timeout=60))) for _ in range(CALLERS)]
+        with replica.cluster.nodes["w-2"].enter_network():
+            for caller in callers:
+                caller.connect()
+                caller.auto_open = False  # A connection that java-tron closes must fail the test.
+
+        def fetch_heights():
+            for caller in callers:
+                caller.request("GET", "/wallet/getnowblock")
+            return [get_height(json.load(caller.getresponse())) for caller in callers]
+
+        first_height = max(fetch_heights())
+        end = time.monotonic() + removal_s
+        until(
+            lambda: min(fetch_heights()) > first_height and time.monotonic() > end,
+            "enough probes to remove the replica",
+            removal_s + WAIT_TIMEOUT_S,
+            pause_s=2,
+        )
+        assert replica.call("rpc", "/wallet/getnowblock")
+        [later] = replica.cluster.get(*POD)
+    # The conditions have the times of their last changes.
+    assert is_ready(later) and later["status"]["conditions"] == pod["status"]["conditions"]
+
+
 def stop_and_resume(replica, server):
     """Meanwhile, the volume becomes root's, as it was in release 0.4.0."""
     scale = ("scale", "--namespace=chains", "statefulset/tron")
@@ -154,6 +201,8 @@ def test_java_tron_starts_from_an_archive_serves_and_resumes(java_tron, real_clu
             refuse_a_corrupt_archive(replica, server)
             start_from_the_archive(replica, server)
             check_the_apis(replica)
+            check_the_height_for_the_probe(replica)
+            stay_ready_with_keep_alive_callers(replica)
             stop_and_resume(replica, server)
     real_cluster.kubectl("delete", "--ignore-not-found", "pv/tron-w-1")
 

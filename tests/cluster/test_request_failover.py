@@ -54,7 +54,7 @@ NODE_LOSS = {"at": f"{FAULT_AT_S}s", "fail": LOST}
 CUT = {"at": f"{FAULT_AT_S}s", "partition": [["cp-1"], [CALLER]], "for": f"{CUT_S}s"}
 CASES = {
     # No fault kind replaces a chain's pods. A rolling reboot also stops one replica at a time, in a planned way.
-    "rollout": Case(90, ({"at": f"{FAULT_AT_S}s", "rolling-reboot": [CALLER, LOST]},)),
+    "rollout": Case(120, ({"at": f"{FAULT_AT_S}s", "rolling-reboot": [CALLER, LOST]},)),
     "node loss": Case(75, (NODE_LOSS,)),
     "node loss without the API": Case(140, (NODE_LOSS, CUT)),
 }
@@ -150,7 +150,6 @@ def count_failed(load):
 
 
 def test_the_failed_requests_of_a_rollout(trial):
-    """The model predicts none, but geth can stop before kube-proxy has removed it. One second's requests may fail."""
     name = "rollout"
     plan = trial.bind(trial.design.update("ethereum", image=NEW)).plan(only="workloads")
     with trial.sending(name, CASES[name]) as load:
@@ -158,7 +157,7 @@ def test_the_failed_requests_of_a_rollout(trial):
         assert not load.done(), "the rollout outlasted the load"
     pods = trial.cluster.get("pods", "--namespace=chains")
     assert [pod["spec"]["containers"][0]["image"] for pod in pods] == [NEW, NEW]
-    assert trial.predicted[name]["failed"] == pytest.approx(count_failed(load), abs=RATE)
+    assert trial.predicted[name]["failed"] == count_failed(load) == 0
 
 
 def test_the_failed_requests_of_a_lost_node(trial):

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
 import re
+import shutil
 import subprocess
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
@@ -13,7 +16,7 @@ import pytest
 from typer.testing import CliRunner
 
 import meshlab
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.live import yaml_text
 from meshlab.live.target import Target
 from meshlab.provision.bringup import plan_bringup
@@ -24,35 +27,45 @@ from support.real_cluster.cluster import is_ready
 from support.real_cluster.flux import run_flux
 from support.real_cluster.private_chain import PrivateChain, build_geth_image, build_lighthouse_image
 from support.real_workloads import apply, removing_workloads, write_spec, write_vault_spec
+from support.releases import unpack_release
+from support.two_operators import install_wheel
 
 OLD, NEW, BAD = (f"example/client-go:{tag}" for tag in ("old", "new", "bad"))
 LIGHTHOUSE = "example/lighthouse:test"
 VOLUMES = "/var/mnt"
 """Where Talos mounts user volumes. An export can use no other folder."""
+DISKS = [{"name": "sda", "size": "100GB", "system": True}, {"name": "sdb", "size": "100GB"}]
+"""A volume on a data disk fills it, so the planner lets its capacity grow."""
 ROUTINE = "Deploy the workloads"
 CONTROLLERS = ["kubectl", pytest.param("flux", marks=pytest.mark.nightly)]
 
 
 class Team:
-    """Exports a spec, by default to a new folder each time, and follows the README."""
+    """Exports a spec, and follows the README."""
 
     def __init__(self, cluster, project, publish):
         self.cluster, self.project, self.publish = cluster, project, publish
         self.spec = project / "cluster.yaml"
-        self.folder = None
+        self.folder = project / "export"
         self.workload = {}
-        self.count = 0
 
     def edit(self, **changes):
         self.workload |= changes
         workload = self.workload | {"replicas": len(self.workload["machines"])}
-        write_spec(self.cluster, self.spec, workloads=[workload])
+        spec = yaml_text.load(write_spec(self.cluster, self.spec, workloads=[workload]).read_text())
+        for machine in spec["machines"]:
+            machine["disks"] = DISKS
+        self.spec.write_text(yaml_text.dump(spec))
 
-    def export(self, folder=None):
-        self.count += 1
-        self.folder = folder or self.project / f"export-{self.count}"
-        result = CliRunner().invoke(app, ["export", str(self.spec), "-o", str(self.folder)])
+    def export(self, *options):
+        result = CliRunner().invoke(app, ["export", str(self.spec), "-o", str(self.folder), *options])
         assert result.exit_code == 0, (result.output, result.exception)
+
+    def export_with(self, python, *options, source=""):
+        """Export with another installation, and return the finished process."""
+        command = [python, "-m", "meshlab", "export", self.spec, "-o", self.folder, *options]
+        environment = os.environ | {"PYTHONPATH": str(source)}
+        return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
 
     def read_commands(self, heading):
         section = (self.folder / "README.md").read_text().split(f"## {heading}")[1].split("\n## ")[0]
@@ -85,9 +98,9 @@ class Team:
         assert running <= self.list_uids()
         return restart
 
-    def change(self, *, succeeds=True, **changes):
+    def change(self, *options, succeeds=True, **changes):
         self.edit(**changes)
-        self.export()
+        self.export(*options)
         return self.run(self.commit(), succeeds=succeeds)
 
     def list_pods(self):
@@ -149,6 +162,14 @@ def read_node_key(chain, node):
     return (chain.get_volume(node) / "geth/geth/nodekey").read_text()
 
 
+def read_first_balance(cluster, pod):
+    """Return the balance of an unused account at block 1, from the pod's own geth. It is missing if that is pruned."""
+    call = {"jsonrpc": "2.0", "id": 1, "method": "eth_getBalance", "params": ["0x" + "ab" * 20, "0x1"]}
+    post = ["wget", "-qO-", "--header=Content-Type: application/json", f"--post-data={json.dumps(call)}"]
+    answer = cluster.kubectl("exec", "--namespace=chains", pod, "--", *post, "http://127.0.0.1:8545")
+    return json.loads(answer).get("result")
+
+
 def check_no_outage(cluster, chain):
     service_client.wait_for_current_block(cluster, chain)
     service_client.check_no_outage(service_client.list_requests(cluster, chain))
@@ -166,34 +187,49 @@ def check_client_sees_an_outage(cluster, chain):
 
 
 def test_an_upgrade_a_larger_volume_a_move_and_a_rollback_stop_no_service(team, chain, real_cluster, geth):
-    team.change(machines=["w-1", "w-2"])
+    team.edit(machines=["w-1", "w-2"], mode="archive")
+    released = team.export_with(sys.executable, source=unpack_release("2e8c3655c", team.project / "0.7.0"))
+    assert released.returncode == 0 and not (team.folder / ".meshlab-base").exists()
+    team.run(team.commit())
     team.wait_for_replicas()
     service_client.start_client(real_cluster, chain)
     keys = {node: read_node_key(chain, node) for node in ("w-1", "w-2")}
 
+    python = install_wheel(team.project / "venv")
+    base = team.spec.copy(team.project / "base.yaml")
     team.edit(image=NEW)
-    team.export()
+    assert team.export_with(python, "--against", base).returncode == 0
     restart = team.commit()
     assert team.list_drift() == ["StatefulSet chains/ethereum-0", "StatefulSet chains/ethereum-1"]
     team.run(restart)
     assert team.list_images() == {"w-1": NEW, "w-2": NEW}
 
-    uids = team.list_uids()
-    team.change(storage="2GiB")
+    uids, arguments = team.list_uids(), team.workload["args"]
+    team.edit(args=arguments | {"--history.state": 1})
+    refused = team.export_with(python)
+    assert refused.returncode == 2 and "last copy" in refused.stderr
+    team.run(team.commit())
+    # An empty folder has no base, so the cluster's check stops that export.
+    folder, team.folder = team.folder, team.project / "empty"
+    team.export()
+    assert "--against" in team.run("sh operate.sh prepare", succeeds=False)
+    team.folder = folder
+    assert team.list_uids() == uids
+    assert {read_first_balance(real_cluster, pod) for pod in ("ethereum-0-0", "ethereum-1-0")} == {"0x0"}
+
+    team.change(storage="2GiB", args=arguments)
     assert [volume["spec"]["capacity"] for volume in real_cluster.get("pv")] == [{"storage": "2Gi"}] * 2
     assert team.list_uids() == uids and team.list_drift() == []
 
-    # Without the names, the replica on w-2 would take the name and the claim of the one on w-1.
-    team.edit(machines=["w-2", "cp-1"], **{"replica-names": {"w-2": "ethereum-0"}})
-    team.export()
-    assert "replica-names" in team.run("sh operate.sh prepare", succeeds=False)
-    output = team.change(**{"replica-names": {"w-1": "ethereum-0", "w-2": "ethereum-1"}})
+    # The folder keeps the replica on w-2 from taking the name and the claim of the one on w-1.
+    move = {"machines": ["w-2", "cp-1"], "replica-names": {"w-2": "ethereum-0"}}
+    output = team.change("--approve", "wipe chains/data-ethereum-0-0", **move)
     assert uids <= team.list_uids()
     [retire] = re.findall(r"sh operate.sh retire \S+", output)
     team.run(retire)
     assert team.list_images() == {"w-2": NEW, "cp-1": NEW} and len(team.list_uids()) == 2
 
-    real_cluster.load_image(build_geth_image(geth, "GETH_GCMODE=invalid"), BAD)
+    real_cluster.load_image(build_geth_image(geth, "GETH_DB_ENGINE=invalid"), BAD)
     team.change(image=BAD, succeeds=False)
     assert sorted(team.list_images().values()) == [BAD, NEW]
     team.change(image=OLD)
@@ -210,6 +246,7 @@ def test_an_export_takes_over_from_an_earlier_release_and_hands_over_to_apply(te
     team.edit(machines=["w-1", "w-2"])
     team.export()
     team.run("sh operate.sh prepare")
+    base = team.spec.copy(team.project / "base.yaml")
     # Release 0.6 exported the manifests of the plan.
     plan = plan_bringup(meshlab.load(team.spec).topology, Target.live(), compare_live=False)
     (team.folder / "kubernetes.yaml").write_text(yaml_text.dump_all(list_manifests(plan.steps)))
@@ -218,14 +255,18 @@ def test_an_export_takes_over_from_an_earlier_release_and_hands_over_to_apply(te
     service_client.start_client(real_cluster, chain)
 
     team.edit(image=NEW, storage="2GiB")
-    team.export(team.folder.rename(team.project / "same"))
+    shutil.rmtree(team.folder / ".meshlab-base")
+    for name in (".meshlab-export.json", "operate.sh"):
+        (team.folder / name).unlink()
+    team.export("--against", str(base))
     team.run(team.commit())
     assert team.list_images() == {"w-1": NEW, "w-2": NEW}
 
     if not team.publish:
         uids = team.list_uids()
+        team.folder = team.project / "new"
         team.export()
-        [recreate] = team.read_commands("If Kubernetes refuses")
+        recreate, *_ = team.read_commands("If Kubernetes refuses")
         team.run(recreate.replace("NAMESPACE", "chains").replace("NAME", "ethereum-0 ethereum-1"))
         team.run(team.commit())
         assert team.list_uids() == uids
@@ -280,7 +321,7 @@ def test_vault_starts_and_restarts_with_a_quorum(team, real_cluster, program):
     assert team.list_drift() == []
 
     first_uids = team.list_uids()
-    workload |= {"memory": "600MiB", "storage": "2GiB"}
+    workload |= {"memory": "600MiB"}
     team.spec.write_text(yaml_text.dump(spec))
     team.export()
     with ThreadPoolExecutor(1) as pool:

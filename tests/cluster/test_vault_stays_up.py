@@ -105,7 +105,7 @@ class StaysUp:
         monkeypatch.setenv("KUBECONFIG", str(real_cluster.kubeconfig))
         monkeypatch.setenv("VAULT_CACERT", "ca.crt")
         (tmp_path / "password.txt").write_text("from the manual")
-        pod = find_block("yaml", "read-secret").text.replace(IMAGES["bao"], IMAGES[vault.program])
+        pod = re.sub(r"openbao/openbao:\S+", IMAGES[vault.program], find_block("yaml", "read-secret").text)
         (tmp_path / "shop.yaml").write_text(pod.replace("bao ", f"{vault.program} "))
 
         # The Service has no endpoint for a moment after the rollout.
@@ -183,6 +183,7 @@ class TestHashiCorpVault(StaysUp):
         assert vault.live.plan(only="workloads").empty
 
 
+@pytest.mark.nightly
 class TestOpenBao(StaysUp):
     program = "bao"
     is_updated = False  # tests/compat/test_released_state.py updates OpenBao's pods.

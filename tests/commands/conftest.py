@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from command_line import CliResult
 
-from meshlab import cli
+from meshlab.commands import cli
 
 ROOT = Path(__file__).parents[2]
 

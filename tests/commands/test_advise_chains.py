@@ -9,7 +9,7 @@ import pytest
 from typer.testing import CliRunner
 
 import meshlab
-from meshlab.cli import app
+from meshlab.commands.cli import app
 
 
 def run_json(*arguments):
@@ -71,3 +71,36 @@ def test_a_repeated_option_equals_a_list(command, option, values):
     repeated = run_json(command, "hardened", option, first, option, second)
     assert repeated == run_json(command, "hardened", option, f"{first},{second}")
     assert repeated != run_json(command, "hardened", option, second)
+
+
+def test_an_auto_unsealed_vault_gets_its_own_commands():
+    [vault] = [group for group in meshlab.load("hardened").advise("vault").groups if group.group == "vault"]
+    steps = " ".join(vault.actions[0].steps)
+    assert "vault status" in steps and "etcd" not in steps
+
+
+@pytest.mark.parametrize("retries", [0, 3])
+def test_load_must_be_shed_if_retries_outlast_the_repair(retries):
+    cluster = meshlab.load("hardened").update(
+        "ethereum", requests_per_second=5000, max_requests_per_second=4000, request_retries=retries
+    )
+    notes = cluster.update("ethereum", request_timeout="2s").advise("worker-2").notes
+    assert any("shed load" in note for note in notes) == bool(retries)
+
+
+def test_a_lost_uplink_is_restored_rather_than_upgraded():
+    cluster = meshlab.load("hardened").update("isp-b", bandwidth="2Gbps")
+    cluster = cluster.update("ethereum", requests_per_second=3000, max_requests_per_second=4000)
+    expose = {"type": "NodePort", "sources": ["192.0.2.0/24"]}
+    advice = cluster.update("ethereum", response_size="100kB", expose=expose).advise("isp-a")
+    assert advice.workloads[0].remedy == "restore isp-a"
+    assert [contact.who for contact in advice.contacts] == ["the network operator"]
+
+
+def test_a_lost_site_is_restored_rather_than_its_nodes():
+    assert meshlab.load("hardened").advise("dc-1").workloads[0].remedy == "restore dc-1"
+
+
+def test_a_lost_omni_is_in_the_title_and_has_a_next_step():
+    advice = meshlab.load("hardened").advise("omni")
+    assert "kubectl" in advice.title and advice.notes[0].startswith("Next: restore Omni")

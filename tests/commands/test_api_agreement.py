@@ -85,9 +85,10 @@ def test_report_agrees(run, tmp_path):
 
 
 def test_advice_for_a_stopped_member_agrees(run):
-    result = RecoveryOptions(CLUSTER, build_condition(CLUSTER, (), {"etcd": ["master-2"]}), ())
+    condition = build_condition(CLUSTER, (), {"etcd": ["master-2"]})
+    result = RecoveryOptions(CLUSTER, condition, CLUSTER.fail().notes)
     assert run("advise --state master-2=idle-etcd").document == through_json(result.to_dict())
-    assert "etcd on master-2" in result.notes[0]
+    assert any("etcd on master-2" in note for note in result.notes)
 
 
 # The last option of each line is the invalid one.

@@ -19,7 +19,7 @@ REFERENCE = "data/reference.yaml"
 COMMANDS = (
     *("review", "show", "import", "simulate", "availability", "plan", "apply"),
     *("doctor", "destroy", "status", "drift", "triage", "observe", "emulate", "incident", "demo", "lab"),
-    *("latency", "capacity", "cost", "advise", "hold", "calibrate", "validate", "report", "explore"),
+    *("latency", "capacity", "cost", "advise", "pause", "calibrate", "validate", "report", "explore"),
 )
 EMULATE_COMMANDS = (
     "up",
@@ -151,7 +151,8 @@ def test_invalid_spec_reports_all_problems_by_line(meshlab: Callable[..., CliRes
         (("check", REFERENCE, "--baseline", "main"), "--against"),
         (("check", REFERENCE, REFERENCE), "--against"),
         (("simulate", REFERENCE), "Missing option"),
-        (("plan", REFERENCE), "meshlab emulate up"),
+        (("plan", REFERENCE, "--target", "embedded"), "meshlab emulate up"),
+        (("plan", REFERENCE, "--defragment"), "meshlab emulate up"),
         (("emulate", "kill", "master-1"), "meshlab emulate up"),
         (("incident", "nowhere"), "nowhere"),
         (("show", REFERENCE, "--format", "docx"), "available: table"),
@@ -234,7 +235,7 @@ def test_explore_suggests_dimension_for_typo(meshlab: Callable[..., CliResult]) 
 def test_interrupted_explore_prints_no_result(
     meshlab: Callable[..., CliResult], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from meshlab.planning.explore import measures
+    from meshlab.capacity.explore import measures
 
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
@@ -270,13 +271,8 @@ def test_report_compares_against_another_spec(meshlab: Callable[..., CliResult],
     page = tmp_path / "plan.md"
     result = meshlab("report", REFERENCE, "-o", str(page), "--samples", "200", "--against", str(other))
     assert result.returncode == 0
-    (row,) = [
-        line for line in page.read_text(encoding="utf-8").splitlines() if line.startswith("| USD per month")
-    ]
-    before, after = (
-        float(cell.split("(")[0].strip(" [").removeprefix("at least ").replace(",", ""))
-        for cell in row.split("|")[2:4]
-    )
+    (row,) = [line for line in page.read_text(encoding="utf-8").splitlines() if line.startswith("| cost (")]
+    before, after = (float(re.search(r"[\d,]+", cell)[0].replace(",", "")) for cell in row.split("|")[2:4])
     assert after < before
 
 
@@ -292,7 +288,17 @@ def test_control_plane_rtt_recommends_timers(
     meshlab: Callable[..., CliResult],
 ) -> None:
     result = meshlab(
-        *("latency", REFERENCE, "--stretch", "90ms", "--request", "etcd-put", "--samples", "500", "--json")
+        *(
+            "latency",
+            REFERENCE,
+            "--control-plane-rtt",
+            "90ms",
+            "--request",
+            "etcd-put",
+            "--samples",
+            "500",
+            "--json",
+        )
     )
     assert result.returncode == 0
     document = json.loads(result.stdout)
@@ -303,7 +309,7 @@ def test_control_plane_rtt_recommends_timers(
 
 
 def test_latency_rejects_rtt_without_unit(meshlab: Callable[..., CliResult]) -> None:
-    result = meshlab("latency", REFERENCE, "--stretch", "90")
+    result = meshlab("latency", REFERENCE, "--control-plane-rtt", "90")
     assert result.returncode == 2
     assert "--control-plane-rtt 90ms" in result.stderr
 
@@ -337,19 +343,9 @@ def test_report_names_the_limit_behind_each_rejection(
     assert "design 1 of 8" in result.stderr
     text = page.read_text(encoding="utf-8")
     plain = re.sub(r"\[([^\]]*)\]\(#[^)]*\)", r"\1", text)
-    limits = plain.split("Limits applied to every design")[1].split("designs are rejected")[0]
-    verdicts = {row.split("|")[1].strip(): row.split("|")[6].strip() for row in _extract_table_rows(limits)}
-    assert {name for name, verdict in verdicts.items() if verdict == "rejects designs"} == {
-        "load vault-write",
-        "max-latency etcd-put",
-        "budget",
-        "check",
-    }
-    assert verdicts["min-availability etcd"] == verdicts["load etcd-put"] == "met by all designs"
-    rejections = {
-        row.split("|")[1].strip(): row.split("|")[2].strip()
-        for row in _extract_table_rows(plain.split(limits)[1])
-    }
+    rows = _extract_table_rows(plain.split("designs are rejected")[1].split("\n## ")[0])
+    rejections = {row.split("|")[1].strip(): row.split("|")[2].strip() for row in rows}
+    assert set(rejections.values()) == {"load vault-write", "max-latency etcd-put", "budget", "check"}
     assert rejections["today"] == "load vault-write"
     assert rejections["masters=5, vault=workers"] == "budget"
     assert rejections["zones=regions, vault=workers"] == "max-latency etcd-put"

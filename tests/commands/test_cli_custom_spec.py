@@ -57,8 +57,8 @@ def test_availability_omits_degenerate_interval(meshlab: Callable[..., CliResult
     # The default rate of client faults has an interval.
     spec = load(SPEC).update("sol", software_faults="0/y").save(tmp_path / "cluster.yaml")
     output = meshlab("availability", str(spec), "--service", "sol").stdout
-    assert "342 (342 to 342)" not in output
-    assert " 342 " in output
+    assert "510 (510 to 510)" not in output
+    assert " 510 " in output
 
 
 def test_unroutable_request_has_zero_throughput(meshlab: Callable[..., CliResult]) -> None:
@@ -112,7 +112,7 @@ def test_default_search_skips_infeasible_designs(meshlab: Callable[..., CliResul
         (("advise", "--down", "m9"), "unknown component 'm9'"),
         *((("--seed", "-1", command), "'--seed'") for command in ("capacity", "latency", "cost", "explore")),
         (("report", "--seed", "-1", "-o", "never.html"), "'--seed'"),
-        (("availability", "--samples", "100", "--seed", "-1"), "'--seed'"),
+        (("availability", "--seed", "-1"), "'--seed'"),
     ],
 )
 def test_error_names_the_invalid_input(
@@ -163,14 +163,13 @@ def test_shortage_is_reported_once(meshlab: Callable[..., CliResult], undersized
     assert output.count("cores, w5 has 8") == 1
     assert "secrets, tron need 12.65 cores, w5 has 8" in output
     assert "0 s (0 s" not in output
-    assert " now " in output
+    assert ["w5", "cores", "0", "s"] in [line.split()[:4] for line in output.splitlines()]
 
 
-@pytest.mark.parametrize("path", ["nowhere/tree.xml", "."])
+@pytest.mark.parametrize("path", ["nowhere/diagram", "."])
 def test_unwritable_output_exits_with_2(meshlab: Callable[..., CliResult], tmp_path: Path, path: str) -> None:
     file = str(tmp_path / path)
     for args in (
-        ("availability", str(SPEC), "--service", "etcd", "--export-open-psa", file),
         ("show", str(SPEC), "--format", "mermaid", "-o", file),
         ("show", str(SPEC), "--format", "png", "-o", file),
     ):

@@ -13,7 +13,7 @@ import pytest
 from command_line import CliResult
 
 from fakes import amber
-from meshlab.model.parsing import LIMITS_ENV_VAR
+from meshlab.base.parsing import LIMITS_ENV_VAR
 from support.clock import WAIT_TIMEOUT_S
 
 SPEC = "data/reference.yaml"
@@ -84,7 +84,7 @@ def test_observe_rejects_non_positive_durations(meshlab: Callable[..., CliResult
 
 
 @pytest.mark.parametrize(
-    "module", ["typer", "meshlab.model.errors", "meshlab.commands.output", "meshlab.cli"]
+    "module", ["typer", "meshlab.base.errors", "meshlab.commands.output", "meshlab.commands.cli"]
 )
 def test_ctrl_c_during_import_exits_cleanly(module: str) -> None:
     process = subprocess.Popen(

@@ -13,7 +13,7 @@ import pytest
 from command_line import CliResult
 
 from meshlab import reference
-from meshlab.model.messages.call_log import DEBUG_ENV_VAR, enable_call_log, log_call
+from meshlab.base.messages.call_log import DEBUG_ENV_VAR, enable_call_log, log_call
 
 SECRET = "correct-horse"
 

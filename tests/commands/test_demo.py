@@ -9,7 +9,7 @@ from typing import Any
 import pandas as pd
 import pytest
 
-from meshlab import demo
+from meshlab.commands import demo
 from meshlab.model import LiveError, Topology
 
 

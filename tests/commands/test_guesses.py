@@ -13,11 +13,11 @@ import pytest
 from command_line import CliResult
 
 import meshlab as package
-from meshlab import cli
 from meshlab.api.analysis.check import DesignCheck
+from meshlab.base.messages.guesses import GUESSES_BY_ANSWER
+from meshlab.commands import cli
 from meshlab.commands.simulate import fail
 from meshlab.emulate import lifecycle, running
-from meshlab.model.messages.guesses import GUESSES_BY_ANSWER
 from meshlab.provision.plan.field_diff import FieldDiff
 
 
@@ -51,8 +51,9 @@ def test_python_guesses(guess: Callable, answer: str) -> None:
         ("nodes", "'show'"),
         ("deploy", "'apply'"),
         ("post-mortem", "'incident'"),
+        ("site", "'report'"),
         ("diff data/starter.yaml reference", "meshlab check"),
-        ("check data/starter.yaml --against origin/main", "git show origin/main:./data/starter.yaml"),
+        ("check data/starter.yaml --against origin/main", "git worktree add --detach ../base origin/main"),
         ("fail reference --zone us-east-1a", "components without an option"),
         ("review --spec reference", "spec without an option"),
         ("cost starter --output json", "--json"),

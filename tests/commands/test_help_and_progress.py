@@ -12,7 +12,6 @@ from command_line import CliResult
 
 from meshlab import reference
 from meshlab.api.provisioning.options import build_request
-from meshlab.commands.helptext import FORMER_OPTIONS
 from meshlab.model import InputError
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.request import PlanRequest
@@ -23,14 +22,13 @@ from support.blank_steps import make_blank_step
 
 
 @pytest.mark.parametrize("command", ["", "apply", "pause", "latency", "incident", "emulate", "emulate up"])
-def test_help_shows_no_python_types_or_former_names(meshlab: Callable[..., CliResult], command: str) -> None:
+def test_help_shows_no_python_types(meshlab: Callable[..., CliResult], command: str) -> None:
     text = meshlab(*command.split(), "--help").stdout
     assert "Usage:" in text and not re.search(r"<\w|x>=", text)
-    assert not set(text.split()) & {*FORMER_OPTIONS.values(), "--save", "hold", "weather", "narrow", "say"}
 
 
 @pytest.mark.parametrize(
-    ("new", "old", "value"),
+    ("option", "field", "value"),
     [
         ("wipe_ephemeral", "make_room", "master-1"),
         ("snapshot", "save", "vault"),
@@ -39,8 +37,12 @@ def test_help_shows_no_python_types_or_former_names(meshlab: Callable[..., CliRe
         ("migrate_seal", "reseal", True),
     ],
 )
-def test_both_names_select_the_same_operation(
-    meshlab: Callable[..., CliResult], monkeypatch: pytest.MonkeyPatch, new: str, old: str, value: str | bool
+def test_the_flag_and_the_keyword_select_the_same_operation(
+    meshlab: Callable[..., CliResult],
+    monkeypatch: pytest.MonkeyPatch,
+    option: str,
+    field: str,
+    value: str | bool,
 ) -> None:
     requests = []
 
@@ -50,11 +52,10 @@ def test_both_names_select_the_same_operation(
 
     monkeypatch.setattr(PlanRequest, "plan", record)
     monkeypatch.setattr("meshlab.commands.bringup.options.select_target", lambda topology, *_: topology)
-    for name in (old, new):
-        args = ["apply", "reference", "--" + name.replace("_", "-"), *([] if value is True else [value])]
-        meshlab(*args)
-        requests.append(build_request(reference(), {name: value}))
-    assert requests == [PlanRequest(**{old: value})] * 4
+    args = ["apply", "reference", "--" + option.replace("_", "-"), *([] if value is True else [value])]
+    meshlab(*args)
+    requests.append(build_request(reference(), {option: value}))
+    assert requests == [PlanRequest(**{field: value})] * 2
     assert requests[0].format_command("reference").split() == ["meshlab", *args]
 
 
@@ -69,7 +70,7 @@ def test_capacity_hides_distant_limits(meshlab: Callable[..., CliResult]) -> Non
     brief = meshlab(*args).stdout
     full = meshlab(*args, "--verbose").stdout
     assert "--verbose" in brief and len(brief.splitlines()) <= 25
-    assert len(re.findall(r"\d%", full)) > len(re.findall(r"\d%", brief)) == 0
+    assert "endurance" in full and "endurance" not in brief
 
 
 def make_phase_reporter(operation: str = "aws.vpc") -> tuple[PhaseReporter, list[str], list[str]]:

@@ -15,14 +15,14 @@ from command_line import CliResult
 
 from meshlab import load as load_cluster
 from meshlab import starter
+from meshlab.capacity.usage.sample import SAMPLE_USAGE_NOTE
 from meshlab.commands import getting_started
 from meshlab.importers import import_design
 from meshlab.model.spec import data_file, dump, load
 from meshlab.model.spec.writing.write import to_spec_dict
-from meshlab.planning.usage.sample import SAMPLE_USAGE_NOTE
 from meshlab.review import review
 from meshlab.review.interface import is_specified
-from meshlab.simulate import load_scenario
+from meshlab.simulate.scenario.file import load_scenario
 
 DESIGN = str(Path(__file__).parents[1] / "data/design.md")
 Run = Callable[..., CliResult]
@@ -86,6 +86,7 @@ def test_a_copied_spec_brings_the_files_that_it_names(meshlab: Run) -> None:
 def test_condensed_import_keeps_values_and_assumptions(meshlab: Run) -> None:
     result = meshlab("init", "--from", DESIGN, "--json").document
     full = import_design(DESIGN).topology
+    full = full.keep_versions(full.versions)  # A written spec states its versions.
     short = load("cluster.yaml")
     assert Path("cluster.yaml").read_text().count("\n") < dump(full).count("\n") / 4
     assert strip_provenance(to_spec_dict(short)) == strip_provenance(to_spec_dict(full))

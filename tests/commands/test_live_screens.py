@@ -15,13 +15,13 @@ from meshlab.api.live.drift import DriftReport, FieldComparison
 from meshlab.api.live.managed_state import ManagedState
 from meshlab.api.provisioning.doctor import DoctorReport
 from meshlab.api.provisioning.plans import ClusterPlan
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.commands.screen import format_result
+from meshlab.importers.snapshot import Snapshot
 from meshlab.live import yaml_text
 from meshlab.live.checks import CheckResult
 from meshlab.live.clients import Clients
 from meshlab.live.target import Target
-from meshlab.model.snapshot import Snapshot
 from meshlab.model.spec import data_file
 from meshlab.provision.doctor.checklist import Checklist
 from meshlab.provision.guard.rule import GuardVerdict

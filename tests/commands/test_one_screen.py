@@ -13,8 +13,9 @@ import pytest
 import typer
 from command_line import CliResult
 
-from meshlab import cli, compare, new_cluster, starter
+from meshlab import compare, new_cluster, starter
 from meshlab.api.result import Table
+from meshlab.commands import cli
 from meshlab.commands.screen import format_screen
 
 Run = Callable[..., CliResult]
@@ -34,9 +35,6 @@ EXAMPLES = (
     "availability reference --service etcd",
     "availability reference --objective 99.9%",
     "availability reference hardened --objective 99.9%",
-    "availability reference --samples 1000 --mission 30d --crews 1",
-    "availability starter --samples 1000 --mission 30d",
-    "availability --open-psa etcd.xml",
     "latency reference --samples 100 --without master-1",
     "cost reference --samples 100",
     "cost crowded.yaml --samples 100 --by workload",
@@ -53,7 +51,6 @@ EXAMPLES = (
     "explore starter --samples 100 --vary voters=all",
     "latency reference --samples 100 --control-plane-rtt 90ms",
     "report reference -o plan.html --samples 100",
-    "site starter -o site.html --samples 100",
 )
 LIVE_COMMANDS = {
     *("doctor", "plan", "apply", "destroy", "status", "pause", "drift", "media", "export", "credentials"),
@@ -94,8 +91,6 @@ def inputs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     spec.write_text(f"{spec.read_text()}\napplications: {json.dumps(applications)}\n")
     (folder / "design.md").write_text((ROOT / "tests/data/design.md").read_text())
     (folder / "cp-1.prom").write_text(FSYNC_METRICS)
-    export = ["availability", "starter", "--service=etcd", f"--export-open-psa={folder / 'etcd.xml'}"]
-    cli.app(export, standalone_mode=False)
     return folder
 
 
@@ -113,7 +108,7 @@ def test_every_command_is_listed() -> None:
     registered = set()
     for name, command in root.commands.items():
         leaves = getattr(command, "commands", {"": command})
-        registered |= {f"{name} {leaf}".strip() for leaf in leaves if not leaves[leaf].hidden}
+        registered |= {f"{name} {leaf}".strip() for leaf in leaves}
     assert registered == LIVE_COMMANDS | {example.split()[0] for example in EXAMPLES}
 
 

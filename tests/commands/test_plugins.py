@@ -12,8 +12,8 @@ from command_line import CliResult
 from hatchling.builders.wheel import WheelBuilder
 
 from meshlab import load, load_incident, starter
+from meshlab.base.environment.plugins import load_plugins
 from meshlab.extend import Disk, Machine, PartialComponent, PartialSpec
-from meshlab.model.environment.plugins import load_plugins
 
 pytestmark = pytest.mark.long
 Run = Callable[..., CliResult]

@@ -15,7 +15,7 @@ from command_line import CliResult
 
 from meshlab import load
 from meshlab.api.scaffold import WORKFLOW_FILE, init_project
-from meshlab.model.environment import extras
+from meshlab.base.environment import extras
 
 pytestmark = pytest.mark.long
 PRICES = "item,value,unit\nomni,100,USD/month\nuplink-1g,200,USD/month\n"

@@ -23,11 +23,11 @@ def write_spec(folder: Path, services: str = ETCD, machine: str = "", site: str 
 
 
 def find_row(text: str, service: str) -> list[str]:
-    return next(line.split() for line in text.splitlines() if line.startswith(service))
+    return next(line.split() for line in text.splitlines()[1:] if line.startswith(service))
 
 
 def test_a_spec_without_services_is_refused(meshlab, tmp_path: Path) -> None:
-    result = meshlab("availability", write_spec(tmp_path, ""), "--samples", "10", "--mission", "1d")
+    result = meshlab("availability", write_spec(tmp_path, ""), "--mission", "1d")
     assert result.returncode == 2 and "raft-groups" in result.stderr and not result.stdout
 
 

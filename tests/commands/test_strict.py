@@ -1,4 +1,4 @@
-"""With `--strict`, only a result that is complete and in order exits with 0. Without it, the released codes stay."""
+"""A failure or a refusal never exits with 0. With `--strict`, only a result that is complete and in order does."""
 
 from __future__ import annotations
 
@@ -8,17 +8,17 @@ from types import SimpleNamespace
 import pytest
 
 from fakes.user_clients import state  # noqa: F401
-from meshlab import reference
+from meshlab import load, reference
 from meshlab.api.live.binding import Binding
 from meshlab.api.live.cluster_status import ClusterStatus
 from meshlab.api.live.drift import DriftReport, FieldComparison
 from meshlab.api.live.managed_state import ManagedState
+from meshlab.importers.snapshot import Coverage, Snapshot
+from meshlab.importers.snapshot import Outcome as ReadOutcome
+from meshlab.importers.snapshot.records import kubernetes_record
 from meshlab.live.clients import Clients
 from meshlab.live.target import Target
 from meshlab.model.chains.states import ReplicaState
-from meshlab.model.snapshot import Coverage, Snapshot
-from meshlab.model.snapshot import Outcome as ReadOutcome
-from meshlab.model.snapshot.records import kubernetes_record
 from meshlab.model.spec import data_file
 from meshlab.provision.guard.rule import GuardVerdict
 from meshlab.provision.manifests.chains import build_labels
@@ -157,21 +157,27 @@ def test_status_judges_the_managed_state(read_status_codes, fields, code):
 
 
 @pytest.mark.parametrize(
-    ("outcome", "fields", "code"),
+    ("outcome", "fields", "codes"),
     [
-        (Outcome.DONE, {}, 0),
-        (Outcome.SUPERSEDED, {}, 0),
-        (Outcome.RUNNING, {"alive": True}, 0),
-        (Outcome.RUNNING, {}, 1),
-        (Outcome.HELD, {"held": True}, 1),
-        (Outcome.FAILED, {}, 1),
-        (Outcome.NEEDS_YOU, {}, 1),
-        (Outcome.REFUSED, {}, 1),
-        (Outcome.CHECK_FAILED, {}, 1),
+        (Outcome.DONE, {}, (0, 0)),
+        (Outcome.SUPERSEDED, {}, (0, 0)),
+        (Outcome.RUNNING, {"alive": True}, (0, 0)),
+        (Outcome.RUNNING, {}, (1, 1)),
+        (Outcome.HELD, {"held": True}, (0, 1)),
+        (Outcome.HELD, {"stops": StopPoints("aws/vpc")}, (0, 1)),
+        (Outcome.FAILED, {}, (1, 1)),
+        (Outcome.FAILED, {"held": True}, (1, 1)),
+        (Outcome.NEEDS_YOU, {}, (1, 1)),
+        (Outcome.REFUSED, {}, (1, 1)),
+        (Outcome.CHECK_FAILED, {}, (1, 1)),
     ],
 )
-def test_status_fails_on_a_run_that_has_stopped(read_status_codes, plan, outcome, fields, code):
-    assert read_status_codes(run=make_run(plan, outcome, **fields)) == (0, code)
+def test_status_and_plan_fail_on_a_run_that_has_stopped(
+    read_status_codes, read_plan_codes, plan, outcome, fields, codes
+):
+    run = make_run(plan, outcome, **fields)
+    assert read_status_codes(run=run) == codes
+    assert read_plan_codes(plan, latest_run=run) == codes
 
 
 @pytest.fixture
@@ -190,7 +196,7 @@ def read_plan_codes(read_codes, monkeypatch):
 def test_refused_plan_has_the_code_of_a_refused_apply(read_plan_codes, plan, options):
     verdict = GuardVerdict("aws/vpc", "refused", "no quorum", "etcd")
     refused = replace(with_actions(plan, Action.CHANGE), unchecked=(DEAD_WORKER,))
-    assert read_plan_codes(refused, *options, verdicts=[verdict]) == (0, 2)
+    assert read_plan_codes(refused, *options, verdicts=[verdict]) == (2, 2)
 
 
 @pytest.mark.parametrize(
@@ -214,8 +220,24 @@ def test_plan_does_not_pass_what_it_could_not_compare(read_plan_codes, plan, fie
     assert read_plan_codes(replace(plan, **fields)) == (0, 3)
 
 
-def test_plan_fails_after_a_failed_run(read_plan_codes, plan):
-    assert read_plan_codes(plan, latest_run=make_run(plan, Outcome.FAILED)) == (0, 1)
+def test_plan_that_replaces_a_failed_run_has_not_failed_itself(read_plan_codes, plan):
+    rollback = replace(plan, serial=plan.serial + 1)
+    assert read_plan_codes(rollback, latest_run=make_run(plan, Outcome.FAILED)) == (0, 1)
+
+
+@pytest.mark.parametrize(
+    ("options", "keywords"), [([], {}), (["--reboot", "master-1"], {"reboot": "master-1"})]
+)
+def test_plan_without_a_cluster_is_the_preview_of_python(meshlab, options, keywords):
+    result = meshlab("plan", "reference", *options, "--json", "--strict")
+    assert (result.returncode, result.document["approve"]) == (3, None)
+    assert result.document["hash"] == reference().plan(**keywords).plan.hash
+
+
+def test_preview_that_the_guard_refuses_fails(meshlab, tmp_path):
+    load("starter").remove("cp-3").save(tmp_path / "two.yaml")
+    assert meshlab("plan", str(tmp_path / "two.yaml"), "--reboot", "worker-1").returncode == 0
+    assert meshlab("plan", str(tmp_path / "two.yaml"), "--reboot", "cp-1").returncode == 2
 
 
 @pytest.mark.parametrize(
@@ -264,7 +286,7 @@ def test_finished_run_does_not_pass_what_it_left_out(read_run_codes, plan):
 
 def test_run_passes_at_its_stop_point_but_not_if_someone_paused_it(read_run_codes, plan):
     assert read_run_codes(make_run(plan, Outcome.HELD, stops=StopPoints("aws/vpc")), {}) == (0, 0)
-    assert read_run_codes(make_run(plan, Outcome.HELD, held=True), {}) == (0, 1)
+    assert read_run_codes(make_run(plan, Outcome.HELD, held=True), {}) == (1, 1)
 
 
 def test_drift_from_a_kubeconfig_counts_every_unchecked_system(read_codes, tmp_path, monkeypatch):
@@ -300,14 +322,14 @@ def test_triage_judges_the_end_of_the_evidence(read_codes, monkeypatch, ongoing,
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("design", "edit", "code"),
+    ("design", "edit", "codes"),
     [
-        ("starter", ("", ""), 0),
-        ("hardened", ("6443, sources: [", "6443, sources: [0.0.0.0/0, "), 2),
-        ("hardened", ("role: tron", "role: tron\n    chain-network: nile"), 3),
+        ("starter", ("", ""), (0, 0)),
+        ("hardened", ("6443, sources: [", "6443, sources: [0.0.0.0/0, "), (2, 2)),
+        ("hardened", ("role: tron", "role: tron\n    chain-network: nile"), (0, 3)),
     ],
     ids=["sound", "refused", "unknown-storage"],
 )
-def test_check_does_not_pass_what_the_base_could_not_answer_either(read_codes, tmp_path, design, edit, code):
+def test_check_does_not_pass_what_the_base_could_not_answer_either(read_codes, tmp_path, design, edit, codes):
     (tmp_path / "both.yaml").write_text(data_file(f"{design}.yaml").read_text().replace(*edit))
-    assert read_codes("check", "both.yaml", "--against", "both.yaml", "--on", "2027-01-01") == (0, code)
+    assert read_codes("check", "both.yaml", "--against", "both.yaml", "--on", "2027-01-01") == codes

@@ -13,7 +13,7 @@ import pytest
 from command_line import CliResult
 
 import meshlab as package
-from meshlab.cli import COMMANDS, GROUPS
+from meshlab.commands.cli import COMMANDS, GROUPS
 
 PROGRAM = Path(sys.executable).parent / "meshlab"
 
@@ -64,6 +64,6 @@ def test_bash_completion() -> None:
 
 def test_cli_import_loads_no_heavy_packages() -> None:
     heavy = {"meshlab.incident.parse", "meshlab.importers", "meshlab.simulate", "asyncio", "numpy"}
-    code = f"import sys, meshlab.cli; print(sorted({heavy!r} & sys.modules.keys()))"
+    code = f"import sys, meshlab.commands.cli; print(sorted({heavy!r} & sys.modules.keys()))"
     result = subprocess.run([sys.executable, "-c", code], check=True, capture_output=True, text=True)
     assert result.stdout == "[]\n"

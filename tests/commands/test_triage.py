@@ -18,6 +18,7 @@ from command_line import CliResult
 from fakes.sample_evidence import write_evidence
 from meshlab.incident.pipeline import analyse_files
 from support.clock import WAIT_TIMEOUT_S, until
+from support.interrupted_writes import read_tree
 
 
 @pytest.fixture
@@ -192,7 +193,7 @@ def test_advice_flags_vault_pods_with_unknown_node(
     folder = str(tmp_path / "incident")
     meshlab("incident", "ingest", str(tmp_path), "-o", folder, "--spec", "data/reference.yaml")
     document = run_advise(meshlab, "--incident", folder)
-    (caveat,) = document["doubts"]
+    caveat = document["doubts"][0]
     assert (document["states"], document["groups"][1]["margin"]) == (
         states,
         1 - len(states),
@@ -225,11 +226,11 @@ def test_period_without_log_lines_is_rejected(meshlab: Callable[..., CliResult],
     assert result.returncode == 2 and "2026-05-01T10:00" in result.stderr
 
 
-def test_rejected_period_leaves_no_stale_findings(
+def test_rejected_period_leaves_the_folder_unchanged(
     meshlab: Callable[..., CliResult], saved_logs: Path, incident_folder: Path
 ) -> None:
+    before = read_tree(incident_folder)
     result = meshlab(
         "incident", "ingest", str(saved_logs), "-o", str(incident_folder), "--since", "2026-05-02T00:00:00Z"
     )
-    document = meshlab("triage", str(incident_folder), "--json").document
-    assert (result.returncode, document["cut"], document["causes"]) == (2, True, [])
+    assert (result.returncode, read_tree(incident_folder)) == (2, before)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 import meshlab as library
-from meshlab.model.errors import MeshlabError
+from meshlab.base.errors import MeshlabError
 
 URL = "https://me:hunter2@127.0.0.1:1/input.yaml?token=hunter2"
 

@@ -9,31 +9,22 @@ import hashlib
 import json
 import sys
 import tarfile
-from importlib import import_module
 from pathlib import Path
 from typing import Any
-
-
-def _import_provision_class(package: str, name: str) -> Any:
-    try:
-        return getattr(import_module(f"meshlab.provision.{package}.{name.lower()}"), name)
-    except ModuleNotFoundError:  # b71deb8 had no subpackages
-        return getattr(import_module(f"meshlab.provision.{name.lower()}"), name)
 
 
 def summarize_state(folder: Path) -> dict[str, Any]:
     """Read a state folder with the meshlab on ``sys.path`` and summarize it."""
     from meshlab.incident.record import Incident
     from meshlab.live.target import Target
+    from meshlab.provision.plan.plan import Plan
+    from meshlab.provision.state.journal import Journal
+    from meshlab.provision.state.secret_store import SecretStore
 
     workspace = folder / "clusters" / "hybrid"
-    plan = _import_provision_class("plan", "Plan").load(next(workspace.glob("runs/*/plan.json")))
-    store = _import_provision_class("cluster", "Strongbox")(
-        workspace / "strongbox.bin", workspace / "strongbox.key"
-    )
-    with _import_provision_class("cluster", "Journal")(
-        workspace / "journal.sqlite", read_only=True
-    ) as journal:
+    plan = Plan.load(next(workspace.glob("runs/*/plan.json")))
+    store = SecretStore(workspace / "strongbox.bin", workspace / "strongbox.key")
+    with Journal(workspace / "journal.sqlite", read_only=True) as journal:
         runs = {run.run: str(run.outcome) for run in journal.runs()}
         records = [(row.step, str(row.kind), row.text, row.data) for row in journal.records()]
     target = Target.embedded(folder)
@@ -42,7 +33,7 @@ def summarize_state(folder: Path) -> dict[str, Any]:
     return later_additions | {
         "plan": {"hash": plan.hash, "run": plan.run, "steps": len(plan)},
         "journal": {"runs": runs, "records": len(records), "digest": _digest(records)},
-        "secrets": {name: _digest(store.need(name).reveal_bytes().hex()) for name in store.names()},
+        "secrets": {name: _digest(store.require(name).reveal_bytes().hex()) for name in store.names()},
         "target": {"real": target.real, "aws": target.aws_endpoint, "dial": target.dial("10.20.1.11")},
         "incident": {
             "machines": len(incident.topology.machines),

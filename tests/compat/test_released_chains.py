@@ -16,7 +16,7 @@ import yaml
 from meshlab.live.target import Target
 from meshlab.model.spec import load
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.export.files import export_files
+from meshlab.provision.export.files import ExportContent, build_export
 from meshlab.provision.systems.kubernetes.objects import list_manifests
 
 DATA = Path(__file__).parent / "data"
@@ -38,7 +38,7 @@ def summarize_export(release: str, design: str) -> dict[str, Any]:
     """
     topology = load(DATA / release / f"{design}.yaml")
     applied = list_manifests(plan_bringup(topology, Target.live(), "direct", compare_live=False).steps)
-    files = export_files(topology, Target.live(), "direct", applied)
+    files = build_export(topology, Target.live(), "direct", ExportContent(objects=tuple(applied))).files
     summary: dict[str, Any] = {}
     for path, text in files.items():
         if not path.endswith(".yaml"):

@@ -1,4 +1,4 @@
-"""The offline examples of each released manual run. Those that today's manual repeats run in project/documents.
+"""The offline examples of the last release's manual run. Those that today's manual repeats run in project/documents.
 
 To record a release: PYTHONPATH=tests python tests/compat/test_released_examples.py TREE > examples.json
 """
@@ -25,11 +25,14 @@ RECORDS = sorted(DATA.glob("*/examples.json"))
 _HELP_EXAMPLE_PATTERN = re.compile(r"Example: `(meshlab (?!incident )[^`]+)`")
 """The examples of `incident` need a recording."""
 _PAGES_WITH_OTHER_YAML = ("docs/contributing.md", "docs/faults.md")
+_CONTRIBUTING_GUIDE = "docs/contributing.md"
+"""Its examples are edits of meshlab's own source, which the promise to users does not cover."""
+_REMOVED_PATTERN = re.compile(r"meshlab site |--(half-width|crews|open-psa)\b")
+"""The changelog announces the removal of these features."""
 
 pytestmark = [
     pytest.mark.long,
     pytest.mark.timeout(900),  # Kernels compile on first use.
-    pytest.mark.filterwarnings("ignore:meshlab.* is deprecated:DeprecationWarning"),
 ]
 
 
@@ -56,6 +59,9 @@ def list_replaced_examples() -> list[tuple[str, CodeBlock]]:
         entry["text"]: (record.parent.name, CodeBlock(**entry))
         for record in RECORDS
         for entry in json.loads(record.read_text())
+        if not entry["text"].startswith("apiVersion:")  # Kubernetes reads it, not meshlab.
+        and entry["document"] != _CONTRIBUTING_GUIDE
+        and not _REMOVED_PATTERN.search(entry["text"])
     }
     return [example for text, example in examples.items() if text not in current]
 
@@ -93,7 +99,7 @@ def test_each_record_has_every_kind_of_example() -> None:
         record.parent.name: {entry["language"] for entry in json.loads(record.read_text())}
         for record in RECORDS
     }
-    assert languages.keys() >= {"d1f5e536", "b5073686", "22683f96", "e29c6d0a"}
+    assert languages.keys() == {"2e8c3655"}
     assert all(found == {"sh", "python", "pycon", "yaml"} for found in languages.values())
 
 

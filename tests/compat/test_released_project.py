@@ -1,4 +1,4 @@
-"""A project that a release's `meshlab init` wrote still opens, and the code of its offline notebooks runs."""
+"""A project that a release's `meshlab init` wrote still opens, and the last release's offline notebooks run."""
 
 from __future__ import annotations
 
@@ -15,28 +15,22 @@ import pytest
 
 import meshlab
 from meshlab.api.scaffold import init_project
-from meshlab.simulate import load_scenario
+from meshlab.simulate.scenario.file import load_scenario
 
 DATA = Path(__file__).parent / "data"
 RELEASES = sorted(path.parent.name for path in DATA.glob("*/project.tar.gz"))
 CURRENT_NOTEBOOKS = Path(__file__).parents[2] / "notebooks"
+LAST_RELEASE = "2e8c3655"
 OFFLINE_NOTEBOOKS = {
-    "22683f96": {
-        "01-capacity-planning": ["decision.html"],
-        "03-incident-post-mortem": ["post-mortem-appendix.html", "post-mortem.html"],
-        "04-model-validation": [],
-    },
-    "e29c6d0a": {
-        "01-describe-your-cluster": [],
-        "02-explore-the-graph": [],
-        "03-simulate-failures": [],
-        "04-see-what-users-see": [],
-        "05-plan-capacity": ["decision.html"],
-        "08-write-the-post-mortem": ["post-mortem-appendix.html", "post-mortem.html"],
-        "appendix-model-validation": [],
-    },
+    "01-describe-your-cluster": [],
+    "02-explore-the-graph": [],
+    "03-simulate-failures": [],
+    "04-see-what-users-see": [],
+    "05-plan-capacity": ["decision.html"],
+    "08-write-the-post-mortem": ["post-mortem-appendix.html", "post-mortem.html"],
+    "appendix-model-validation": [],
 }
-"""The reports that each notebook writes, by release. The other notebooks need a cluster."""
+"""The reports that each notebook of the last release writes. The other notebooks need a cluster."""
 # `measure` starts real etcd servers, so it is not offline.
 MEASURING_CELL = "await accuracy.measure()"
 
@@ -61,7 +55,7 @@ def test_the_spec_and_scenarios_load(project: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("release", ["e29c6d0a"])
+@pytest.mark.parametrize("release", ["e29c6d0a", "2e8c3655"])
 def test_init_keeps_the_executed_notebooks_and_every_other_file(project: Path) -> None:
     files = {path: path.read_bytes() for path in project.rglob("*") if path.is_file()}
     init_project(project)
@@ -73,7 +67,7 @@ def test_init_keeps_the_executed_notebooks_and_every_other_file(project: Path) -
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("release", ["e29c6d0a"])
+@pytest.mark.parametrize("release", ["e29c6d0a", "2e8c3655"])
 def test_the_saved_statement_still_explains_its_incident(project: Path, monkeypatch) -> None:
     monkeypatch.chdir(project / "notebooks")
     incident = meshlab.load_incident(cluster=meshlab.load()).with_statement("../out/statement.yaml")
@@ -83,18 +77,16 @@ def test_the_saved_statement_still_explains_its_incident(project: Path, monkeypa
 
 def list_offline_notebooks() -> Iterator[Any]:
     """Yield the cases. One whose code is still today's is only nightly, because tests/notebooks runs that code."""
-    for release, reports_by_name in OFFLINE_NOTEBOOKS.items():
-        with tarfile.open(DATA / release / "project.tar.gz") as tar:
-            for name, reports in reports_by_name.items():
-                released_code = parse_code(tar.extractfile(f"./notebooks/{name}.ipynb").read())
-                current = CURRENT_NOTEBOOKS / f"{name}.ipynb"
-                is_current = current.exists() and parse_code(current.read_bytes()) == released_code
-                marks = [pytest.mark.nightly] if is_current else []
-                yield pytest.param(release, name, reports, marks=marks, id=f"{release}-{name}")
+    with tarfile.open(DATA / LAST_RELEASE / "project.tar.gz") as tar:
+        for name, reports in OFFLINE_NOTEBOOKS.items():
+            released_code = parse_code(tar.extractfile(f"./notebooks/{name}.ipynb").read())
+            current = CURRENT_NOTEBOOKS / f"{name}.ipynb"
+            is_current = current.exists() and parse_code(current.read_bytes()) == released_code
+            marks = [pytest.mark.nightly] if is_current else []
+            yield pytest.param(LAST_RELEASE, name, reports, marks=marks, id=f"{LAST_RELEASE}-{name}")
 
 
 @pytest.mark.long
-@pytest.mark.filterwarnings("ignore:meshlab.* is deprecated:DeprecationWarning")
 @pytest.mark.parametrize(("release", "name", "reports"), list(list_offline_notebooks()))
 def test_an_offline_notebook_runs(project: Path, name: str, reports: list[str], monkeypatch) -> None:
     """The cells run in this process, which saves starting a kernel and rendering their results."""

@@ -19,8 +19,13 @@ from support.provision.sent_configs import render_requests
 
 RELEASE = Path(__file__).parent / "data" / "d1f5e536"
 MODES = ("direct", "omni")
-ANNOUNCED_CHANGES: set[str] = set()
-"""The ids of the steps whose change the changelog describes."""
+VAULT_POLICY = "kubernetes/vault-server-network-policy"
+MACHINES = ("cp-1", "cp-2", "cp-3", "worker-1", "worker-2")
+ANNOUNCED_CHANGES = {
+    "direct": {VAULT_POLICY, *(f"talos/{name}-config" for name in MACHINES)},
+    "omni": {VAULT_POLICY, "omni/cluster"},
+}
+"""The ids of the steps whose change the changelog describes: network policies, and Omni's backups of etcd."""
 
 
 def compute_digests(mode: str, state: Path) -> dict[str, str]:
@@ -34,9 +39,8 @@ def compute_digests(mode: str, state: Path) -> dict[str, str]:
 @pytest.mark.parametrize("mode", MODES)
 def test_the_released_starter_gets_only_announced_changes(mode, tmp_path):
     released = json.loads((RELEASE / "starter.json").read_text())[mode]
-    assert {
-        step for step, _ in compute_digests(mode, tmp_path).items() ^ released.items()
-    } == ANNOUNCED_CHANGES
+    changed = {step for step, _ in compute_digests(mode, tmp_path).items() ^ released.items()}
+    assert changed == ANNOUNCED_CHANGES[mode]
 
 
 if __name__ == "__main__":

@@ -16,6 +16,7 @@ import pytest
 from record_state import summarize_state
 
 import meshlab
+from meshlab.base.formats import VERSIONS, NewerFormat, make_format_marker
 from meshlab.emulate import lifecycle
 from meshlab.incident.cases import load_case
 from meshlab.incident.collect.files.manifest import MANIFEST_PATTERN, list_missing_evidence
@@ -28,10 +29,7 @@ from meshlab.live.secret import Secret
 from meshlab.live.state_location import PASSPHRASE_VARIABLE, StateLocation
 from meshlab.live.target import DialRule, Target
 from meshlab.model import InputError
-from meshlab.model.formats import VERSIONS, NewerFormat, make_format_marker
 from meshlab.model.spec import load, reference
-from meshlab.parameters import Parameters
-from meshlab.parameters.overrides import with_file
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.plan import BadPlan, Plan
 from meshlab.provision.run.attach import attach, find_open_plan, list_open_runs
@@ -47,7 +45,8 @@ from meshlab.provision.state.shared import archive
 from meshlab.provision.state.shared.encryption import Envelope
 from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
 from meshlab.provision.state.workspace import Workspace
-from meshlab.simulate import load_scenario
+from meshlab.simulate.parameters import Parameters
+from meshlab.simulate.scenario.file import load_scenario
 from support.e2e_cluster import plan_completely
 from support.s3_server import PASSPHRASE, make_environment, run_s3_server
 
@@ -60,10 +59,13 @@ FIFTH = "d1f5e536"
 SIXTH = "b5073686"
 SEVENTH = "22683f96"
 EIGHTH = "e29c6d0a"
+NINTH = "2e8c3655"
 
 every_release = pytest.mark.parametrize("release", sorted(path.parent.name for path in DATA.glob("*/*.xz")))
 first_release = pytest.mark.parametrize("release", [FIRST])
-later_releases = pytest.mark.parametrize("release", [SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH])
+later_releases = pytest.mark.parametrize(
+    "release", [SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH]
+)
 
 
 @pytest.fixture
@@ -107,7 +109,6 @@ def downgrade(plan: dict[str, Any]) -> None:
 
 
 @every_release
-@pytest.mark.filterwarnings("ignore:meshlab.* is deprecated:DeprecationWarning")
 def test_state_reads_as_it_did_in_its_release(release: str, state: Path) -> None:
     assert summarize_state(state) == json.loads((DATA / release / "contents.json").read_text())
     assert read_incident(state / "incident").timeline.events
@@ -159,6 +160,7 @@ def test_interrupted_run_is_resumed_despite_new_wording(
         (SIXTH, "aws/vpc", "aws/vpc-dns"),
         (SEVENTH, "aws/vpc", "aws/vpc-dns"),
         (EIGHTH, "aws/vpc", "aws/vpc-dns"),
+        (NINTH, "aws/vpc", "aws/vpc-dns"),
     ],
 )
 def test_paused_run_keeps_its_plan_and_stop_points(
@@ -178,7 +180,12 @@ def test_paused_run_keeps_its_plan_and_stop_points(
 @pytest.mark.long
 @pytest.mark.embedded
 @pytest.mark.parametrize("release", [FOURTH])
-def test_killed_run_finishes_and_then_gets_the_current_vault_pods(state: Path, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "applies_update", [False, pytest.param(True, marks=pytest.mark.nightly)], ids=["planned", "applied"]
+)
+def test_killed_run_finishes_and_then_gets_the_current_vault_pods(
+    state: Path, tmp_path: Path, applies_update: bool
+) -> None:
     cluster = meshlab.load(state / "interrupted/cluster.yaml")
     target = lifecycle.up(state / "interrupted/cluster.yaml", state=tmp_path / "emulator")
     try:
@@ -192,8 +199,9 @@ def test_killed_run_finishes_and_then_gets_the_current_vault_pods(state: Path, t
         update = plan_completely(live)
         restarts = [step.id for step in update.plan.changes if step.operation == "vault.update"]
         assert list(update.to_frame()["guard"][restarts]) == ["safe"] * 3
-        assert update.apply(update.approval).state == "done"
-        assert plan_completely(live).empty
+        if applies_update:
+            assert update.apply(update.approval).state == "done"
+            assert plan_completely(live).empty
     finally:
         lifecycle.down(tmp_path / "emulator")
 
@@ -201,7 +209,7 @@ def test_killed_run_finishes_and_then_gets_the_current_vault_pods(state: Path, t
 @pytest.mark.long
 @pytest.mark.nightly
 @pytest.mark.embedded
-@pytest.mark.parametrize("release", [FIFTH, SIXTH, SEVENTH, EIGHTH])
+@pytest.mark.parametrize("release", [FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH])
 def test_killed_run_moves_to_a_bucket_and_another_operator_finishes_it(state, tmp_path, monkeypatch):
     cluster = meshlab.load(state / "interrupted/cluster.yaml")
     (run_folder,) = state.glob("interrupted/clusters/hybrid/runs/*")
@@ -329,7 +337,7 @@ def test_backup_and_snapshot_restore(state: Path, workspace: Workspace) -> None:
     assert list(EncryptedSnapshotStore(workspace, original).read("sample")) == [b"first", b"second"]
 
 
-@pytest.mark.parametrize("release", [SIXTH, SEVENTH, EIGHTH])
+@pytest.mark.parametrize("release", [SIXTH, SEVENTH, EIGHTH, NINTH])
 def test_shared_state_decrypts_to_the_local_one(state, workspace, tmp_path, monkeypatch) -> None:
     monkeypatch.setenv(PASSPHRASE_VARIABLE, PASSPHRASE)
     body = (state / "shared.state").read_bytes()
@@ -363,7 +371,7 @@ READERS: dict[str, tuple[str, Callable[[Path], object]]] = {
             MANIFEST_PATTERN.match(raw := path.read_bytes()) and list_missing_evidence(path.name, [raw])
         ),
     ),
-    "calibration": ("calibration.json", lambda path: with_file(Parameters(), path)),
+    "calibration": ("calibration.json", lambda path: Parameters().with_file(path)),
 }
 
 
@@ -384,7 +392,7 @@ def test_newer_yaml_is_refused(tmp_path: Path, read: Callable[[Path], object]) -
         read(tmp_path / "new.yaml")
 
 
-@pytest.mark.parametrize("release", [EIGHTH])
+@pytest.mark.parametrize("release", [EIGHTH, NINTH])
 def test_newer_statement_is_refused(state: Path) -> None:
     path = state / "stated" / "statement.yaml"
     path.write_text(path.read_text().replace("meshlab: v1", "meshlab: v99"))

@@ -1,4 +1,4 @@
-"""`hardened`, as a release built it, upgrades with no chain down and no resync. From 0.6.0, only Ethereum restarts."""
+"""`hardened`, as a release built it, upgrades with no chain down and no resync."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import os
 import subprocess
 import sys
 from contextlib import ExitStack, closing
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -14,10 +15,10 @@ import pytest
 import meshlab
 from fakes.chain_objects import own, plan_chains
 from meshlab.emulate import lifecycle
-from support import needs
 from support.chain_edits import Lab, Watcher
 from support.clock import until
 from support.e2e_cluster import plan_completely, write_isolated_hardened
+from support.releases import unpack_release
 
 DATA = Path(__file__).parent / "data"
 RELEASES = sorted(path.parent.name for path in DATA.glob("*/objects.json"))
@@ -33,12 +34,11 @@ assert plan.apply(plan.approval, progress=False).state == "done"
 """
 
 
-def plan_upgrade(release, **ethereum):
+@cache
+def plan_upgrade(release):
     """Return the plan for a release's deployed chains, and the replicas whose pod template it changes."""
     objects = json.loads((DATA / release / "objects.json").read_text())
     cluster = meshlab.load(DATA / release / "hardened.yaml")
-    if ethereum:
-        cluster = cluster.update("ethereum", **ethereum)
     plan = plan_chains(cluster.topology, own(objects))
     restarted = set()
     for deployed in (item for item in objects if item["kind"] == "StatefulSet"):
@@ -57,34 +57,14 @@ def test_the_plan_erases_nothing_and_stops_no_chain(release):
     assert {step.settings["outage"]["seconds"] for step in plan if "outage" in step.settings} <= {0}
 
 
-def test_the_replicas_of_0_5_0_restart_one_at_a_time():
-    plan, restarted = plan_upgrade("22683f96")
-    assert restarted >= {"solana-1", "tron-1"}
-    for role in ROLES:
-        if f"{role}-1" in restarted:
-            assert f"chains/head-{role}-0" in plan.ancestors(f"kubernetes/{role}-1-statefulset")
-
-
-def test_only_the_ethereum_replicas_of_0_6_0_restart_one_at_a_time():
-    plan, restarted = plan_upgrade("e29c6d0a")
-    assert restarted == {"ethereum-0", "ethereum-1"}
-    assert "chains/head-ethereum-0" in plan.ancestors("kubernetes/ethereum-1-statefulset")
-
-
-def test_the_memory_share_of_0_6_0_restarts_no_replica():
-    _, restarted = plan_upgrade("e29c6d0a", consensus_memory_share="63.6364%")
-    assert restarted == set()
-
-
-def unpack_release(release, folder):
-    """Return the folder that has the release's package."""
-    command = ["git", "archive", release]
-    archive = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, check=False)
-    if archive.returncode:
-        needs.skip("a git checkout", f"with commit {release}")
-    folder.mkdir()
-    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-    return folder / "src"
+@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("role", ROLES)
+def test_the_replicas_restart_one_at_a_time_and_the_plan_says_why(release, role):
+    plan, restarted = plan_upgrade(release)
+    assert restarted >= {f"{role}-0", f"{role}-1"}
+    second = plan[f"kubernetes/{role}-1-statefulset"]
+    assert f"chains/head-{role}-0" in plan.ancestors(second.id)
+    assert "delay before a client stops" in second.caution and "readiness probe" in second.caution
 
 
 def wait_for_both_replicas(watchers):
@@ -135,8 +115,5 @@ def test_a_running_cluster_keeps_each_chain_up_and_all_data(release, tmp_path):
             assert all(services[watcher.role] for services in watcher.history), watcher.role
             assert not watcher.list_erased()
         new_pods = {watcher.role: list_pod_ids(watcher) for watcher in watchers}
-        if release == "22683f96":
-            assert all(old_pods[role].isdisjoint(new_pods[role]) for role in ("solana", "tron"))
-        else:
-            assert {role for role in ROLES if new_pods[role] != old_pods[role]} == {"ethereum"}
+        assert all(old_pods[role].isdisjoint(new_pods[role]) for role in ROLES)
         assert plan_completely(live).empty

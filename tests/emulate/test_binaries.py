@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from meshlab.base.errors import LiveError
 from meshlab.emulate.processes import binaries, etcd_build
-from meshlab.model.errors import LiveError
 
 
 def _write_executable(path: Path, text: bytes = b"\x7fELF not really") -> Path:

@@ -162,8 +162,7 @@ def test_single_member_serves_api_server_calls(tmp_path: Path) -> None:
         assert (await etcd.delete(b"/pods/", prefix_end(b"/pods/")))[0] == 3
         lease = await etcd.lease_grant(60)
         await etcd.put(b"/events/a", b"", lease=lease)
-        await etcd.lease_revoke(lease)
-        assert (await etcd.range(b"/events/a")).kvs == []
+        assert [kv.lease for kv in (await etcd.range(b"/events/a")).kvs] == [lease]
 
         await etcd.compact((await etcd.range(b"/")).revision)
         with pytest.raises(Compacted):

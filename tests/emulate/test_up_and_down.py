@@ -230,7 +230,7 @@ def test_status_lists_selected_binaries(running_state_dir: Path) -> None:
 def test_concurrent_up_is_rejected(spec: Path, tmp_path: Path) -> None:
     state = tmp_path / "state"
     with lifecycle._lock_startup(state):
-        command = [sys.executable, "-m", "meshlab.cli", "emulate", "up", str(spec)]
+        command = [sys.executable, "-m", "meshlab.commands.cli", "emulate", "up", str(spec)]
         environment = {**os.environ, "MESHLAB_STATE": str(tmp_path)}
         (tmp_path / "embedded").symlink_to(state)
         with lifecycle._lock_startup(tmp_path / "embedded"):
@@ -251,7 +251,7 @@ def test_unrelated_directory_is_left_untouched(spec: Path, tmp_path: Path, comma
     argv = [
         sys.executable,
         "-m",
-        "meshlab.cli",
+        "meshlab.commands.cli",
         "emulate",
         command,
         *([str(spec)] if command == "up" else []),
@@ -333,7 +333,14 @@ def test_up_cleans_up_after_killed_supervisor(spec: Path, tmp_path: Path, runnin
         ["plan", str(spec)],
         ["observe", str(spec), "--for", "1s", "-o", str(tmp_path / "incident")],
     ):
-        command = [sys.executable, "-m", "meshlab.cli", *arguments, "--target", str(state / "target.json")]
+        command = [
+            sys.executable,
+            "-m",
+            "meshlab.commands.cli",
+            *arguments,
+            "--target",
+            str(state / "target.json"),
+        ]
         result = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
         assert (result.returncode, "is not running" in " ".join(result.stderr.split())) == (3, True), (
             result.stderr

@@ -7,7 +7,6 @@ import contextlib
 import os
 import socket
 import stat
-import tempfile
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -220,22 +219,22 @@ def test_children_open_no_tcp_ports_before_bringup(emulator_state_dir: Path) -> 
 
 @needs_root
 def test_unix_sockets_reject_other_users(emulator_state_dir: Path) -> None:
-    sockets = [path for path in emulator_state_dir.rglob("*") if path.is_socket()]
-    for folder in Path(tempfile.gettempdir()).glob("meshlab-*"):
-        with contextlib.suppress(FileNotFoundError):  # Another test may have just removed it.
-            sockets += [path for path in folder.iterdir() if path.is_socket()]
-    assert sockets
+    """A socket whose path would be too long is outside the state folder, so the processes name theirs."""
+    pid = lifecycle.supervisor_pid(emulator_state_dir)
+    assert pid is not None
+    supervisor = psutil.Process(pid)
+    processes = (supervisor, *supervisor.children(recursive=True))
+    sockets = {item.laddr for process in processes for item in process.net_connections("unix") if item.laddr}
+    assert "moto" in {Path(path).name for path in sockets}
     code = (
         "for path in sys.argv[1:]:\n"
         "    try:\n"
         "        socket.socket(socket.AF_UNIX).connect(path)\n"
         "        print('reached', path)\n"
-        "    except FileNotFoundError:\n"
-        "        pass  # another test's, which has ended since\n"
         "    except OSError as error:\n"
         "        print(type(error).__name__)\n"
     )
-    assert set(run_as_nobody(code, *map(str, sockets)).split()) == {"PermissionError"}
+    assert set(run_as_nobody(code, *sockets).split()) == {"PermissionError"}
 
 
 @needs_root

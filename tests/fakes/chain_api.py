@@ -106,8 +106,10 @@ class FakeChainApi:
             self.drop("Pod", f"{manifest['metadata']['name']}-0")
         return live
 
-    def merge(self, reference, patch):
+    def merge(self, reference, patch, subresource=""):
         self.writes.append(("merge", *_identify(reference)))
+        if subresource:
+            self.read(reference)[subresource] |= patch[subresource]
         self.read(reference)["spec"] |= patch.get("spec", {})
         if self.has_controllers and patch == {"spec": {"replicas": 0}}:
             self.drop("Pod", f"{reference['metadata']['name']}-0")

@@ -88,7 +88,7 @@ class FakeCloud:
 class _FakeOperation(Operation):
     @property
     def cloud(self) -> FakeCloud:
-        return FakeCloud(Path(self.settings["world"]))
+        return FakeCloud(Path(self.step.settings["world"]))
 
     def probe(self, context: OperationContext) -> Probe:
         resource_id = self.cloud.find(self.step.id)

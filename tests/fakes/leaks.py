@@ -34,6 +34,9 @@ _VALUES: dict[str, Callable[[random.Random], list[str]]] = {
     "ADDRESS": lambda rng: ["".join(rng.choices(_BASE58, k=44))],  # One key share in 76 has this form.
     "KEYFILE64": lambda rng: [_encode(json.dumps(list(rng.randbytes(64))))],
     "ENVFILE64": lambda rng: [_encode(f"{_draw_word(rng).upper()}_KEY=0x{rng.randbytes(32).hex()}")],
+    "LOWER": lambda rng: ["q7" + "".join(rng.choices(string.ascii_lowercase + string.digits, k=30))],
+    "SHORT": lambda rng: ["Zq7" + "".join(rng.choices(string.ascii_letters + string.digits, k=9))],
+    "WG": lambda rng: [base64.b64encode(rng.randbytes(32)).decode()],
     "PASS": lambda rng: [_draw_word(rng)],
     "WORDS": lambda rng: [_draw_word(rng) for _ in range(6)],
     "BYTES": lambda rng: [", ".join(map(str, rng.randbytes(32)))],
@@ -41,6 +44,60 @@ _VALUES: dict[str, Callable[[random.Random], list[str]]] = {
 _SLOT_PATTERN = re.compile(f"<({'|'.join(_VALUES)})>")
 
 LEAKS = (
+    # Proxies
+    "cannot reload, line 14: stats auth admin:<PASS>",
+    "userlist ops\n  user ann insecure-password <PASS> groups a\n  user bob password $6$<SHORT>$<API>",
+    'http-request set-header Authorization "Basic <PASS>" if rpc\nhttp-request add-header X-Api-Key <PASS>',
+    "http-check send meth GET hdr Authorization Bearer\\ <PASS>",
+    "acl known req.hdr(x-api-key) -m str <PASS>\nacl known url_param(apikey) -i <PASS>",
+    "acl a req.hdr(x-api-key) -m str <UUID> <PASS> <ID>\nacl b hdr_beg(x-token),lower -i -- '<PASS> <PASS>' <PASS>",
+    "http-request deny unless { req.hdr(X-Internal-Auth) -m str <PASS> <PASS> }",
+    "backend a\n  dynamic-cookie-key <PASS>\nsecure_link_secret <PASS>;",
+    'location / { secure_link_md5 "$secure_link_expires$uri <PASS>"; }',
+    "upstreams:\n- endpoint: infura://<ID>\n- endpoint: evm+blastapi://<UUID>\n- endpoint: ankr://<HEX>",
+    "auth:\n  secret:\n    value: <PASS>\nother:\n  token:\n    id: a\n    value: <PASS>",
+    'SC-- 9/9/0/0/0 0/0 {rpc.example|<ID>|<UUID>} "POST / HTTP/1.1"',
+    "GET https://rpc.example/solana/<ADDRESS> and --signer-key=<ADDRESS>",
+    "http-request set-path /<ID>\ncluster-secret <PASS>\ndynamic-cookie-key <ID>",
+    'proxy_set_header X-Auth-Token <PASS>;\nif ($http_x_api_key != "<PASS>") {\nset $api_key "<PASS>";',
+    "rewrite ^ /ethereum/<ID> break;\nsecure_link_secret <SHORT>;",
+    "basic_auth {\n  bob $2a$14$<API>\n}\nheader_up X-Api-Key <PASS>\ndns cloudflare <API>",
+    "- header:\n    key: x-api-key\n    value: <PASS>",
+    "- name: authorization\n  string_match:\n    exact: Bearer <PASS>",
+    "basicauth.users=ann:$$apr1$$<PASS>$$<PASS>\nbob:{SHA}<PASS><PASS>=",
+    "customRequestHeaders:\n  X-Api-Key: <PASS>",
+    'map $arg_key $known {\n  default 0;\n  "<PASS>" 1;\n}',
+    '{"headers":{"Authorization":["Bearer <PASS>"],"X-Api-Key":["<PASS>"]}}',
+    "rule: Header(`X-Api-Key`, `<PASS>`) && PathPrefix(`/<ID>`)",
+    "generic_secret:\n  secret:\n    inline_string: <PASS>",
+    "global\n  setenv RPC_PASSWORD <PASS>",
+    "curl -uadmin:<PASS> http://10.0.0.1:8404/stats",
+    # URLs
+    "POST https://rpc.example/networks/ethereum/mainnet/<ID> failed",
+    "dial wss://rpc.example/nodes/<LOWER>/ws: timeout",
+    "use rpc.ankr.com/eth/<HEX> or https://<ID>.eth.rpc.example/",
+    "notify https://a.webhook.office.com/webhookb2/<UUID>@<UUID>/IncomingWebhook/<ID>/<UUID> failed",
+    # Sentences
+    "the password for the grafana admin is <PASS>7, please change it",
+    "I changed the password to <PASS>42",
+    "the password is <PASS>.",
+    "the password for grafana is <PASS> btw",
+    "user admin, password <PASS>1",
+    "the passphrase is <WORDS>",
+    "here's the token for grafana: <ID>",
+    "creds: admin / <PASS>9",
+    "login with admin:<PASS>!1 for now",
+    "<PASS>2027 is the new password",
+    "use <SHORT> as the password",
+    "the token for the dashboard is <UUID>",
+    "jwt.hex on the node is ```<HEX>```",
+    "invalid bootstrap token k3f9a1.<ID>: unauthorized",
+    # Tokens of any service
+    "try <API> or ab_<LOWER> or svc_v1_<HEX>",
+    "shop_access_key => <UUID>",
+    "wg0\t<WG>\tq83vEjRWeJCrze8SNFZ4kKvN7xI0VniQq83vEjRWeJA=\t51820\toff",
+    "dbconfig: eventlog|tron|<PASS>",
+    '{\n  "lease_id": "",\n  "data": {\n    "data": {\n      "db": "<PASS>"\n    },\n    "metadata": {}\n  }\n}',
     # Mnemonics
     "ERROR cannot derive account, MNEMONIC=<WORDS> <WORDS> path=m/44",
     '+ cast wallet address --mnemonic "<WORDS> <WORDS>"',
@@ -157,7 +214,18 @@ LEAKS = (
     "ALTER ROLE app WITH PASSWORD '<PASS>'; CREATE USER app IDENTIFIED BY '<PASS>'",
     "machine git.example login ci password <PASS>",
     "Cookie: a=<PASS>; session=<PASS>\n<password><PASS></password> glpat-<API>",
+    "config: {Host:db User:rpc Password:<PASS> SSL:true} &{APIKey:<PASS>} map[password:<PASS> user:a]",
+    "{User:rpc Password:<PASS> <PASS> SSL:true}",
+    "curl -u \"ops\":'<PASS>' a\ncurl --user ops:'<PASS> <PASS>' a",
     # Notes, chats and alerts
+    "use this helius key <UUID>\nthe helius key is <UUID>\ntry key <ID> for trongrid\ndrpc key: <UUID>",
+    "22:15 Dana: what is the ipmi password for worker-1?\n22:15 Ana: wait\n22:16 Ana: <PASS>#4471",
+    "22:15 Dana: what is the ipmi password?\n22:15 Ana: checking\n22:16 Ana: <PASS>",
+    "22:15 Dana: password for grafana?\n22:16 Ana: it's <PASS>",
+    "Das Passwort lautet <PASS>, und le mot de passe de grafana est <PASS>",
+    "curl -H 'Authorization: <PASS>' -H 'Token: <PASS>' --header=\"Key:<PASS>\" https://rpc.example",
+    "cannot use sgp_06c7a44abfa1fa7e_<ID>",
+    "22:15 Dana: send me the helius key\n22:16 Ana: `<UUID>`",
     "- 10:22 logged in to Grafana, user admin pw: <PASS> and restarted it",
     "the password is <PASS>7, or try *Password:* `<PASS> <PASS>` or pass: <PASS>!x",
     'paged with routing_key=<ID> {"integration_key": "<ID>"} Authorization: GenieKey <UUID>',
@@ -203,6 +271,18 @@ def _write_docker_records(text: str) -> str:
     )
 
 
+def _split_docker_records(text: str) -> str:
+    """Docker splits a long line. Only the last of its records has a line break."""
+    record = {"log": "", "stream": "stderr", "time": "2026-05-04T01:59:00.1Z"}
+    parts = (part for line in text.split("\n") for part in (line[:25], line[25:] + "\n"))
+    return "\n".join(json.dumps(record | {"log": part}, separators=(",", ":")) for part in parts)
+
+
+def _write_journal_records(text: str) -> str:
+    records = ({"_PID": "812", "MESSAGE": line, "_COMM": "geth"} for line in text.split("\n"))
+    return "\n".join(json.dumps(record, separators=(",", ":")) for record in records)
+
+
 def _write_php_record(text: str) -> str:
     return _write_json_record(text).replace("/", "\\/")
 
@@ -227,6 +307,10 @@ ENCODINGS: dict[str, Callable[[str], str]] = {
     "kubectl": _prefix_lines("[pod/geth-0/app] 2026-05-04T01:59:00.123456789Z "),
     "journalctl": _prefix_lines("May 04 01:59:00 node-1 geth[812]: "),
     "Docker": _write_docker_records,
+    "partial Docker": _split_docker_records,
+    "Compose in journalctl": _prefix_lines("May 04 01:59:00 node-1 docker[812]: geth-1  | "),
+    "journald's JSON": _write_journal_records,
+    "JSON in Docker": lambda text: _write_docker_records(_write_json_record(text)),
     "JSON": _write_json_record,
     "JSON in CRI": lambda text: _write_cri_lines(_write_json_record(text)),
     "JSON in JSON": lambda text: _write_json_record(_write_json_record(text)),
@@ -256,7 +340,7 @@ def fill(template: str, rng: random.Random) -> tuple[str, list[str]]:
 
 def find_leaks(secrets: list[str], output: str) -> list[str]:
     """Return the secrets whose start or end is in an output, with or without escapes."""
-    output = re.sub(r"\n\S+12Z stdout [PF] ", "", output)
+    output = re.sub(r'\n\S+12Z stdout [PF] |(?<!\\n)","stream[^\n]+\n\{"log":"', "", output)
     output += unquote(unquote(re.sub(r"\\+/", "/", output).replace("\\u00", "%")))
     output += output.replace("+", " ")
     return [secret for secret in secrets if secret[:12] in output or secret[-12:] in output]

@@ -22,7 +22,7 @@ from meshlab.simulate.raft.timed.timed_group import TimedGroup
 if TYPE_CHECKING:
     import numpy as np
 
-    from meshlab.model.distribution import Distribution
+    from meshlab.base.distribution import Distribution
 
 _NEVER = 10**9
 _NO_TICK = 3600.0

@@ -19,7 +19,7 @@ from fuzz_targets import FILENAME_BY_KIND, SYNTAX_BY_KIND, SYNTAX_BY_SUFFIX, pro
 from mutators import corrupt_bytes, mutate, wrap_in_zip
 from seed_documents import build_incident_files, load_seeds
 
-from meshlab.gc_tuning import reduce_gc_frequency
+from meshlab.base.gc_tuning import reduce_gc_frequency
 
 CPU_TIMEOUT_S = 10.0
 """CPU time after which a case counts as a hang."""
@@ -160,7 +160,7 @@ def _warm_up(kind: str, folder: Path) -> None:
 
 
 def _run_target(kind: str, path: Path) -> tuple[str, str]:
-    from meshlab.model.errors import MeshlabError
+    from meshlab.base.errors import MeshlabError
 
     try:
         process_input(kind, path)

@@ -12,11 +12,10 @@ from third_party_seeds import THIRD_PARTY_SEEDS
 SYNTAX_BY_KIND = {
     "spec": "yaml",
     "scenario": "yaml",
-    "open-psa": "xml",
     "drawing": "text",
     "target": "json",
 } | {kind: form for kind, (_, form, _) in THIRD_PARTY_SEEDS.items()}
-FILENAME_BY_KIND = {"drawing": "drawing.md", "open-psa": "tree.xml", "target": "target.json"} | {
+FILENAME_BY_KIND = {"drawing": "drawing.md", "target": "target.json"} | {
     kind: name for kind, (name, _, _) in THIRD_PARTY_SEEDS.items()
 }
 SYNTAX_BY_SUFFIX = {".json": "json", ".jsonl": "jsonl", ".yaml": "yaml", ".md": "text"}
@@ -29,17 +28,19 @@ def process_input(kind: str, path: Path) -> None:
 
 
 def _process_spec(path: Path) -> None:
-    from meshlab import importers
-    from meshlab.availability import availability
+    from meshlab.importers.graphml import to_graphml
+    from meshlab.importers.node_link import to_node_link
+    from meshlab.importers.to_mermaid import to_mermaid
     from meshlab.model import Topology
     from meshlab.model.spec import dump, load, parse
     from meshlab.review import review
-    from meshlab.simulate import compute_steady_state
+    from meshlab.simulate.availability import availability
+    from meshlab.simulate.run.steady_state import compute_steady_state
 
     topology: Topology = load(path)
     for finding in review(topology):
         finding.as_json()
-    importers.to_mermaid(topology), importers.to_graphml(topology), importers.to_node_link(topology)
+    to_mermaid(topology), to_graphml(topology), to_node_link(topology)
     assert parse(dump(topology)).components == topology.components
     compute_steady_state(topology, frozenset())
     for service in topology.services[:1]:
@@ -48,19 +49,13 @@ def _process_spec(path: Path) -> None:
 
 def _process_scenario(path: Path) -> None:
     from meshlab.model.spec import reference
-    from meshlab.simulate import load_scenario, simulate
+    from meshlab.simulate.run.run import simulate
+    from meshlab.simulate.scenario.file import load_scenario
 
     topology = reference()
     scenario = load_scenario(path, topology)
     if scenario.horizon <= 4 * 3600:
         simulate(topology, scenario, replicates=1).to_dict()
-
-
-def _process_open_psa(path: Path) -> None:
-    from meshlab.availability.exact.solve import solve
-    from meshlab.availability.trees.open_psa.read import read_open_psa
-
-    solve(read_open_psa(path), path, True, 5.0, progress=lambda *_: None).to_dict()
 
 
 def _process_design(path: Path) -> None:
@@ -82,8 +77,8 @@ def _process_bundle(path: Path) -> None:
 def _process_incident(folder: Path) -> None:
     from meshlab.commands.validation.evidence import load_measurements
     from meshlab.incident.record import Incident
-    from meshlab.parameters.calibration.histories import check_histories, fit_histories
-    from meshlab.parameters.table import Parameters
+    from meshlab.simulate.parameters.calibration.histories import check_histories, fit_histories
+    from meshlab.simulate.parameters.table import Parameters
 
     incident = Incident.load(folder)
     incident.timeline.to_frame()
@@ -107,7 +102,6 @@ _TARGETS: dict[str, Callable[[Path], None]] = {
     "bundle": _process_bundle,
     "spec": _process_spec,
     "scenario": _process_scenario,
-    "open-psa": _process_open_psa,
     "drawing": _process_design,
     "incident": _process_incident,
     "target": _process_target,

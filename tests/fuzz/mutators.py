@@ -68,8 +68,6 @@ def _mutate_once(text: str, syntax: str, rng: random.Random) -> str:
     ]
     if syntax in ("yaml", "block", "json", "jsonl") and rng.random() < 0.6:
         return _mutate_structure(text, syntax, rng)
-    if syntax == "xml" and rng.random() < 0.6:
-        return rng.choice((_replace_attribute, _mutate_element, _rename_tag, _nest_xml))(text, rng)
     return rng.choice(mutators)(text, rng)
 
 
@@ -223,58 +221,6 @@ def _replace_word(text: str, rng: random.Random) -> str:
         + rng.choice((other[0], other[0], "x" * 5_000, "[/b]", "%n"))
         + text[match.end() :]
     )
-
-
-def _replace_attribute(text: str, rng: random.Random) -> str:
-    matches = list(re.finditer(r'"[^"]*"', text))
-    if not matches:
-        return _insert_token(text, rng)
-    match = rng.choice(matches)
-    other = rng.choice(matches)
-    value = rng.choice(
-        (
-            "",
-            "-1",
-            "0",
-            "1e999",
-            "nan",
-            "999999999999",
-            "a" * 5_000,
-            "&lt;b&gt;",
-            "[/x]",
-            other[0].strip('"'),
-            other[0].strip('"'),
-        )
-    )
-    return f'{text[: match.start()]}"{value}"{text[match.end() :]}'
-
-
-def _mutate_element(text: str, rng: random.Random) -> str:
-    """Delete a leaf XML element or copy it elsewhere."""
-    matches = list(re.finditer(r"<[\w-]+[^<>]*/>|<(\w[\w-]*)[^<>]*>[^<>]*</\1>", text))
-    if not matches:
-        return _insert_token(text, rng)
-    match = rng.choice(matches)
-    other = rng.choice(matches)
-    if rng.random() < 0.3:
-        return text[: match.start()] + text[match.end() :]
-    return text[: other.start()] + match[0] * rng.choice((1, 1, 2, 500)) + text[other.start() :]
-
-
-def _rename_tag(text: str, rng: random.Random) -> str:
-    names = sorted(set(re.findall(r"<([\w-]+)", text)))
-    if len(names) < 2:
-        return _insert_token(text, rng)
-    old_tag, new_tag = rng.sample(names, 2)
-    return re.sub(rf"(</?){old_tag}\b", rf"\g<1>{new_tag}", text, count=rng.choice((1, 2, 0)))
-
-
-def _nest_xml(text: str, rng: random.Random) -> str:
-    depth = rng.choice((2, 40, 3_000))
-    tag = rng.choice(("not", "and", "or", "neg", "define-component", "a"))
-    at = rng.choice([m.start() for m in re.finditer("<(?!/)", text)] or [0])
-    end = text.find(">", at) + 1
-    return text[:at] + f"<{tag}>" * depth + text[at:end] + f"</{tag}>" * depth + text[end:]
 
 
 def _encode(text: str, rng: random.Random) -> bytes:

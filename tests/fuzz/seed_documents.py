@@ -80,41 +80,6 @@ faults:
   - {at: 15m, halt: solana, for: 1m}
 """
 
-OPEN_PSA = """\
-<?xml version="1.0" encoding="UTF-8"?>
-<opsa-mef>
-  <define-fault-tree name="plant">
-    <define-gate name="top"><or><gate name="pumps"/><gate name="power"/><house-event name="open"/></or></define-gate>
-    <define-gate name="pumps"><label>both</label>
-      <atleast min="2"><basic-event name="a"/><basic-event name="b"/><basic-event name="c"/></atleast>
-    </define-gate>
-    <define-gate name="power"><and><not><basic-event name="d"/></not>
-      <nand><basic-event name="e"/><basic-event name="a"/></nand>
-      <xor><basic-event name="b"/><basic-event name="f"/></xor></and></define-gate>
-    <define-gate name="odd"><cardinality min="1" max="2"><event name="a" type="basic-event"/><basic-event name="e"/>
-      <imply><basic-event name="c"/><basic-event name="d"/></imply></cardinality></define-gate>
-    <define-gate name="all"><iff><gate name="top"/><gate name="odd"/></iff></define-gate>
-  </define-fault-tree>
-  <model-data>
-    <define-basic-event name="a"><float value="0.1"/></define-basic-event>
-    <define-basic-event name="b">
-      <exponential><parameter name="rate"/><float value="8760"/></exponential>
-    </define-basic-event>
-    <define-basic-event name="c">
-      <lognormal-deviate><float value="1e-3"/><float value="3"/><float value="0.95"/></lognormal-deviate>
-    </define-basic-event>
-    <define-basic-event name="d"><mul><float value="0.5"/><parameter name="share"/></mul></define-basic-event>
-    <define-basic-event name="e"><sub><int value="1"/><float value="0.9"/></sub></define-basic-event>
-    <define-basic-event name="f">
-      <div><float value="1e-2"/><add><int value="1"/><int value="1"/></add></div>
-    </define-basic-event>
-    <define-house-event name="open"><constant value="false"/></define-house-event>
-    <define-parameter name="rate"><float value="1e-6"/></define-parameter>
-    <define-parameter name="share"><parameter name="half"/></define-parameter>
-    <define-parameter name="half"><neg><float value="-0.5"/></neg></define-parameter>
-  </model-data>
-</opsa-mef>
-"""
 
 DRAWING = """\
 %% a comment
@@ -240,7 +205,6 @@ def load_seeds() -> Mapping[str, tuple[str, ...]]:
     return {
         "spec": (SMALL_SPEC, SMALL_SPEC, (DATA / "reference.yaml").read_text(encoding="utf-8")),
         "scenario": (SCENARIO, *scenarios),
-        "open-psa": (OPEN_PSA,),
         "drawing": (DRAWING, (TESTS / "data" / "design.md").read_text(encoding="utf-8")),
         "incident": (
             "timeline.json",

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from evidence import collect_valid_samples, generate_file, ingest
 
+from meshlab.importers.snapshot import Detail
 from meshlab.incident.parse.parsers.table import READERS
 from meshlab.incident.pipeline import analyse_files
 from meshlab.incident.store.events import iter_events
-from meshlab.model.snapshot import Detail
 
 VALID_RECORD = {
     "level": "warn",

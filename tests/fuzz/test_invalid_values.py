@@ -12,14 +12,13 @@ from typing import Any
 import pytest
 from mutators import iter_slots
 from ruamel.yaml import YAML
-from seed_documents import OPEN_PSA, SCENARIO, SMALL_SPEC, TARGET
+from seed_documents import SCENARIO, SMALL_SPEC, TARGET
 
-from meshlab.availability.trees.open_psa.read import read_open_psa
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.model.spec import parse, reference
 from meshlab.review import review
-from meshlab.simulate import load_scenario
+from meshlab.simulate.scenario.file import load_scenario
 
 QUANTITY = re.compile(r"\d[\d.]*\s*(?:ms|s|m|h|GiB|Gbps|%|/y)")
 FREE_TEXT_KEYS = {"reason", "source", "image"}
@@ -130,32 +129,6 @@ def test_invalid_scenario_is_rejected(kind: str, tmp_path: Path, cluster: Topolo
         load_scenario(file, cluster)
 
 
-TREES = {
-    "a parameter that is itself": ('<parameter name="half"/></define', '<parameter name="share"/></define'),
-    "a probability over one": ('<float value="0.1"/></define', '<float value="1.1"/></define'),
-    "no number": ('<float value="0.1"/></define', '<float value="nan"/></define'),
-    "at least none": ('atleast min="2"', 'atleast min="0"'),
-    "more than there are": ('atleast min="2"', 'atleast min="4"'),
-    "most under least": ('min="1" max="2"', 'min="2" max="1"'),
-    "an event of nothing": ('<event name="a"', '<event name="z"'),
-    "a gate of itself": ('<gate name="pumps"/>', '<gate name="top"/>'),
-    "an error factor under one": ('<float value="3"/>', '<float value="0.5"/>'),
-    "an entity": ("<opsa-mef>", "<!DOCTYPE x [<!ENTITY a 'b'>]><opsa-mef>"),
-    "an encoding of several bytes": ('encoding="UTF-8"', 'encoding="utf-7"'),
-    "a name twice": ('<define-gate name="odd">', '<define-gate name="top">'),
-}
-
-
-@pytest.mark.parametrize("kind", TREES)
-def test_invalid_fault_tree_is_rejected(kind: str, tmp_path: Path) -> None:
-    valid, invalid = TREES[kind]
-    assert valid in OPEN_PSA
-    file = tmp_path / "tree.xml"
-    file.write_text(OPEN_PSA.replace(valid, invalid, 1), encoding="utf-8")
-    with pytest.raises(InputError):
-        read_open_psa(file)
-
-
 TARGETS: dict[str, dict[str, Any]] = {
     "a region that is a path": {"region": "../../x"},
     "an endpoint that runs": {"aws_endpoint": "javascript:alert(1)"},
@@ -180,10 +153,9 @@ def test_invalid_target_file_is_rejected(kind: str, tmp_path: Path) -> None:
 
 def test_seed_documents_are_valid(tmp_path: Path, cluster: Topology) -> None:
     parse(SMALL_SPEC)
-    for name, text in (("s.yaml", SCENARIO), ("t.xml", OPEN_PSA), ("t.json", TARGET)):
+    for name, text in (("s.yaml", SCENARIO), ("t.json", TARGET)):
         (tmp_path / name).write_text(text, encoding="utf-8")
     load_scenario(tmp_path / "s.yaml", cluster)
-    read_open_psa(tmp_path / "t.xml")
     Target.load(tmp_path / "t.json")
 
 

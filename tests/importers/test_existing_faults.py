@@ -9,9 +9,10 @@ import pytest
 import meshlab
 from meshlab.api.live.initial_state import without_recovered_pods
 from meshlab.importers.from_snapshot import topology_of
-from meshlab.model.snapshot import Snapshot, kubernetes_record
+from meshlab.importers.snapshot import Snapshot, kubernetes_record
 from meshlab.model.spec import dump, parse
-from meshlab.simulate import parse_scenario, simulate
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.file import parse_scenario
 from support import needs
 
 ALWAYS = {"unhealthyPodEvictionPolicy": "AlwaysAllow"}

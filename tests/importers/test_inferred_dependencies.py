@@ -7,11 +7,11 @@ import pytest
 
 import meshlab
 from meshlab.importers.from_snapshot import topology_of, with_workloads
+from meshlab.importers.snapshot import Snapshot, kubernetes_record
 from meshlab.model.dependencies.edges import UNKNOWN_DEPENDENCIES, Dependency, list_dependencies
 from meshlab.model.failover import failover_assumptions
-from meshlab.model.snapshot import Snapshot, kubernetes_record
 from meshlab.model.spec import dump, parse
-from meshlab.simulate import compute_steady_state
+from meshlab.simulate.run.steady_state import compute_steady_state
 
 
 def build_snapshot(client, server=None, server_name="postgres"):

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from meshlab.base.errors import InputError
 from meshlab.importers import import_design, plantuml
 from meshlab.model import components as c
-from meshlab.model.errors import InputError
 from meshlab.model.topology import Topology
 
 DEPLOYMENT = """

@@ -14,9 +14,9 @@ from fakes.platform_exports import (
     make_volumes,
     make_webhook,
 )
+from meshlab.capacity.forecast.fits import fits
 from meshlab.model.constraints import DisruptionBudget, Webhook
 from meshlab.model.spec import dump, parse
-from meshlab.planning.capacity.fits import fits
 
 HOUR_S = 3600
 LONGHORN = "driver.longhorn.io"

@@ -65,8 +65,8 @@ def test_the_design_can_be_planned(
     cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("TALOS_PASSWORD", "from the environment")
-    plan = plan_bringup(cluster, Target("rack", tmp_path), "direct", compare_live=False)
-    assert {"aws/master-1", "talos/hall-2-config", "chains/geth"} <= {step.id for step in plan.steps}
+    plan = plan_bringup(cluster, Target("rack", tmp_path), "omni", compare_live=False)
+    assert {"aws/master-1", "omni/hall-2-joined", "chains/geth"} <= {step.id for step in plan.steps}
 
 
 def test_address_outside_vpc_gets_separate_site(tmp_path: Path) -> None:

@@ -13,22 +13,22 @@ from typing import Any
 import pytest
 
 import meshlab
+from meshlab.capacity.forecast.fits import fits
 from meshlab.importers import import_design
 from meshlab.importers.condensed import dump_condensed_spec
 from meshlab.importers.from_snapshot import topology_of, with_node_states, with_workloads
+from meshlab.importers.snapshot import Coverage, Outcome, Snapshot, kubernetes_record
+from meshlab.importers.snapshot.kinds import WORKLOAD_KINDS
+from meshlab.importers.snapshot.storage import save_snapshot
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, Topology
 from meshlab.model.assumptions.observed import without_observed_values
 from meshlab.model.assumptions.scope import compute_scope
-from meshlab.model.scheduling import n_plus_one, survives
-from meshlab.model.snapshot import Coverage, Outcome, Snapshot, kubernetes_record
-from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
-from meshlab.model.snapshot.storage import save_snapshot
 from meshlab.model.spec import dump, parse, reference
-from meshlab.planning.capacity.fits import fits
-from meshlab.planning.capacity.projection import n_plus_one_date
 from meshlab.provision.bringup import plan_bringup
 from meshlab.review.addresses import check_pod_network_size
+from support.forecasts import n_plus_one_date
+from support.losses import n_plus_one, survives
 
 Object = dict[str, Any]
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"

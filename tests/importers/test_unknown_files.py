@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from fakes.amber import TEMPLATE
-from meshlab.importers import detect_format, import_design
+from meshlab.importers import import_design
+from meshlab.importers.table import detect_format
 from meshlab.model import InputError
 
 

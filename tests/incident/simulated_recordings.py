@@ -16,9 +16,9 @@ from meshlab.incident.rank.simulation.candidates import Candidate
 from meshlab.incident.rank.simulation.hypotheses import TimedFault, build_scenario
 from meshlab.model import State, Timeline, Topology, Workload
 from meshlab.model.profiles import CHAINS
-from meshlab.parameters import Parameters
-from meshlab.simulate import Scenario
+from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.run.run import simulate_with_parts
+from meshlab.simulate.scenario.scenario import Scenario
 
 PROBE_LOSS_RATE = 0.01
 """The fraction of probes that time out at random."""

@@ -68,6 +68,15 @@ def list_hours(incident):
     return [hour for hour, _ in list_notes(incident)]
 
 
+def test_a_chat_with_invalid_bytes_is_read_with_a_notice(tmp_path):
+    write_files(tmp_path / "in", {"app.log": LOG})
+    (tmp_path / "in/chat.txt").write_text("2026-12-14 10:30 Ana: Zürich is back\n", encoding="cp1252")
+    incident = meshlab.load_incident(tmp_path / "in")
+    assert list_hours(incident) == [0.5]
+    [notice] = incident._summary["unread"]
+    assert notice["path"] == "chat.txt" and notice["why"].startswith("is not UTF-8 text")
+
+
 def test_an_archive_leaves_only_the_masked_messages_of_the_evidence_period(tmp_path):
     with zipfile.ZipFile(tmp_path / "slack.zip", "w") as archive:
         for name, text in EXPORT.items():
@@ -190,6 +199,42 @@ def test_a_member_list_is_recognised_by_its_content(name, text, expected):
     assert slack.is_metadata(name, text) == expected
 
 
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"attachments": [{"fallback": "Lag | https://alerts.example", "title": "Lag", "text": "is high"}]},
+        {"attachments": [{"fallback": "Lag is high"}]},
+        {"blocks": [{"type": "section", "text": {"type": "mrkdwn", "text": "Lag is high"}}]},
+    ],
+)
+def test_an_alert_without_text_is_read_from_its_attachments(fields):
+    alert = {"type": "message", "username": "Alertmanager", "ts": f"{START:.6f}", "text": ""} | fields
+    assert [(one.author, one.text) for one in slack.list_messages(write_json([alert]))] == [
+        ("Alertmanager", "Lag is high")
+    ]
+
+
+OTHER_CHATS = {
+    "discord.json": write_json({"messages": [{"content": "salaries", "author": {"name": "ana"}}]}),
+    "telegram.json": write_json({"messages": [{"type": "message", "from": "Ana", "text": "salaries"}]}),
+    "teams.json": write_json([{"chatId": "1", "from": {"user": "Ana"}, "body": {"content": "salaries"}}]),
+    "mattermost.jsonl": json.dumps({"post": {"channel": "ops", "user": "ana", "message": "salaries"}}),
+    "discord.csv": "AuthorID,Author,Date,Content\n1,ana,2026-12-14T10:10:00Z,salaries\n",
+    "telegram.html": '<html><div class="message"><div class="from_name">Ana</div>salaries</div></html>',
+}
+
+
+def test_a_chat_that_cannot_be_filtered_is_refused(tmp_path):
+    record = {"level": "info", "user": "ana", "channel": "rpc", "message": "served", "time": START}
+    folder = write_files(tmp_path / "files", OTHER_CHATS | {"app.json": json.dumps(record)})
+
+    incident = meshlab.load_incident(folder, store=tmp_path / "store")
+
+    assert find_stored(tmp_path / "store", "salaries", "served") == ["served"]
+    [refusal] = incident._summary["unread"]
+    assert refusal["why"].startswith(f"and {len(OTHER_CHATS) - 1} more had a chat")
+
+
 def test_a_mask_is_not_taken_for_emphasis():
     (note,) = parse_notes("10:22 **Ana** used pw: qidezoz today", "notes.md", near=START)
     assert note.text == "Ana used pw: ******** today"
@@ -199,3 +244,56 @@ def test_a_secret_of_several_lines_does_not_move_later_citations():
     key = f"-----BEGIN PRIVATE KEY-----\n{KEY * 2}\n{KEY * 2}\n-----END PRIVATE KEY-----"
     notes = parse_notes(f"10:22 Pasted\n{key}\n10:40 Fixed", "notes.md", near=START)
     assert [note.line for note in notes] == [1, 6]
+
+
+TEXT_CHATS = {
+    "element.txt": "Sat, Nov 28, 2026, 22:00:00 - Ana: salaries\nMon, Dec 14, 2026, 10:30:00 - Ana: fixed it\n",
+    "irc.ops.log": "[2026-11-28 22:00:00] <ana> salaries\n[2026-12-14 10:30:00] <ana> fixed it\n",
+    "Ops [1].txt": "=====\nGuild: Ops\nChannel: rpc\n=====\n\n[11/28/2026 10:00 PM] ana\nsalaries\n\n"
+    "[12/14/2026 10:30 AM] ana\nfixed it\n",
+    "room": "2026-11-28 22:00:00\tbo\tdid you see the salaries?\n2026-12-14 10:30:00\tana\tI fixed it\n",
+}
+
+
+@pytest.mark.parametrize("name", TEXT_CHATS)
+def test_a_text_export_is_recognised_by_its_content(tmp_path, name):
+    folder = write_files(tmp_path / "in", {"app.log": LOG, name: TEXT_CHATS[name]})
+
+    incident = meshlab.load_incident(folder, store=tmp_path / "store")
+    again = meshlab.load_incident(tmp_path / "store", store=tmp_path / "again")
+
+    assert find_stored(tmp_path / "again", "salaries", "fixed it") == ["fixed it"]
+    assert find_stored(tmp_path / "store", "salaries") == []
+    assert list_hours(incident) == list_hours(again) == [0.5]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "[2026-12-14 10:22:00] <info> device is up",
+        "2026-12-14 10:22:00 <main> started",
+        "[12/14/2026, 10:22:00 AM] Indexer: started",
+        "Dec 14 10:22:00 bastion sshd: session opened",
+        "2026-12-14 10:22:00 - backup: done",
+        "2026-12-14T10:22:00Z\tinfo\tare you there?",
+        "[2026-12-14 10:22] df\n/dev/sda1 97%",
+    ],
+)
+def test_a_log_with_a_name_after_each_time_is_no_chat(line):
+    assert not is_chat("output.log", f"{line}\n" * 5)
+
+
+def test_with_notes_reads_and_refuses_what_ingest_does(tmp_path):
+    incident = meshlab.load_incident([], "hardened").with_period("2026-12-14 10:00", "2026-12-14 11:00")
+
+    statement = str(incident.with_notes(write_files(tmp_path / "slack", EXPORT)).statement())
+
+    assert [word for word in ("fixed it", "dinner", "salaries") if word in statement] == ["fixed it"]
+    with pytest.raises(InputError, match=r"chat\.txt"):
+        incident.with_notes(write_files(tmp_path / "other", OTHER_CHATS) / "discord.json")
+
+
+def test_a_message_without_text_is_counted(tmp_path):
+    day = write_json([make_message(0.2, "paged"), make_message(0.3, "")])
+    incident = meshlab.load_incident(write_files(tmp_path, {"app.log": LOG, "day.json": day}))
+    assert incident._summary["unread"] == [{"path": "day.json", "why": "had 1 message without text"}]

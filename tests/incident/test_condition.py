@@ -21,9 +21,10 @@ from meshlab.incident.advise.condition import (
 )
 from meshlab.incident.collect.observe.samples import WatchSamples
 from meshlab.incident.rank.simulation.explain import explain
-from meshlab.incident.record import Incident, build_incident_from_samples
+from meshlab.incident.record import Incident
 from meshlab.incident.report.episode.recorded_actions import recommend_actions
 from meshlab.model import Topology
+from support.sample_incidents import build_incident_from_samples
 
 END = 20.0
 

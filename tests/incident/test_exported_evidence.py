@@ -1,6 +1,7 @@
 """Lodestar's logs, PagerDuty's exports and arrays of webhook payloads, and the headline above weak evidence."""
 
 import json
+import re
 
 import pytest
 
@@ -100,9 +101,54 @@ def test_pages_with_the_newest_first_are_no_clock_step(zone, tmp_path):
     assert not any(clock["steps"] for clock in incident._summary["clocks"])
 
 
-def test_an_invalid_time_of_a_page_is_located(tmp_path):
-    incident = load_files(tmp_path, {"pages.csv": PAGES["report.csv"] + "P2,Other,soon,,\n"})
-    assert "line 3" in incident._summary["unread"][0]["why"]
+def test_a_reopened_page_fires_again(tmp_path):
+    reopened = {"event_type": "incident.reopened", "occurred_at": "2026-12-14T11:05:00Z", "data": INCIDENT}
+    incident = load_files(tmp_path, {"hooks.json": json.dumps([*VERSION_3, {"event": reopened}])})
+    assert list_entries(incident) == [("alert", "10:02"), ("resolved", "10:50"), ("alert", "11:05")]
+
+
+def list_skipped_lines(incident):
+    return [
+        int(line) for file in incident._summary["unread"] for line in re.findall(r"line (\d+)", file["why"])
+    ]
+
+
+def test_only_the_invalid_rows_and_cells_of_pages_are_skipped(tmp_path):
+    rows = (
+        "title,created_at,resolved_at",
+        "# of errors is high,2026-12-14T10:00Z,",
+        "No start,soon,2026-12-14T10:20Z",
+        "No end,2026-12-14T10:30Z,later",
+        '"Open quote,2026-12-14T10:40Z,',
+        "Last,2026-12-14T10:50Z,",
+    )
+    incident = load_files(tmp_path, {"pages.csv": "\n".join(rows)})
+    assert list_entries(incident) == [("alert", "10:00"), ("alert", "10:30"), ("alert", "10:50")]
+    assert list_skipped_lines(incident) == [3, 4, 5]
+
+
+HEIGHTS = [f"2026-12-04 10:{minute:02}:00,{21_000_001 + 5 * min(minute, 8)}" for minute in range(20)]
+
+
+def load_heights(folder, rows):
+    return load_files(folder, {"heights.csv": "\n".join(['Time,"chain_head_block{pod=""geth-0""}"', *rows])})
+
+
+@pytest.mark.parametrize(
+    "row",
+    ["2026-12-04 10:20:00,#REF!", "Total,420000000", "04/12/2026 10:20,21000041", "2026-12-04 10:20,1,2"],
+)
+def test_one_invalid_row_of_a_series_is_skipped_and_named(row, tmp_path):
+    incident = load_heights(tmp_path, [*HEIGHTS, row])
+    assert [one["state"] for one in incident._summary["replicas"][0]["intervals"]] == ["following", "stalled"]
+    assert list_skipped_lines(incident) == [22]
+    assert "line 22" in " ".join(render_overview(incident._summary).split())
+
+
+def test_ambiguous_dates_are_not_guessed(tmp_path):
+    incident = load_heights(tmp_path, [row.replace("2026-12-04", "04/12/2026") for row in HEIGHTS])
+    assert not incident._summary.get("replicas")
+    assert "the order of day and month" in incident._summary["unread"][0]["why"]
 
 
 @pytest.mark.parametrize("wrap", [lambda payload: payload, lambda payload: {"headers": {}, "body": payload}])

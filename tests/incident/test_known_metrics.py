@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from meshlab.capacity.usage import prometheus as usage_queries
 from meshlab.incident.collect.collectors import prometheus as triage_queries
 from meshlab.incident.graph.alerts import read_alert
 from meshlab.incident.parse.kinds import KINDS
 from meshlab.incident.pipeline import analyse_files
 from meshlab.model.tables.metrics import find_metric, identify_metric, load_metrics
-from meshlab.planning.usage import prometheus as usage_queries
 from meshlab.prometheus.clusters import SampledSeries, detect_mixed_clusters
 
 START = 1_777_690_800

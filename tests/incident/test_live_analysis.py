@@ -91,7 +91,7 @@ def test_no_responses_yield_no_state_or_advice(cluster: Topology) -> None:
 def replace_top_cause(
     explanation: Explanation, first: str, alike: tuple[str, ...] = (), probability: float = 0.9
 ) -> Explanation:
-    from meshlab.simulate import Fault
+    from meshlab.simulate.scenario.scenario import Fault
 
     best = replace(
         explanation.best, name=first, alike=alike, probability=probability, fault=Fault.fail(first, 0.0)

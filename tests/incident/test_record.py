@@ -13,9 +13,10 @@ from meshlab.incident.collect.observe.connections import ObserverConnections
 from meshlab.incident.collect.observe.probes import NoResponseError
 from meshlab.incident.collect.observe.samples import read_samples
 from meshlab.incident.pipeline import analyse_recording, read_incident
-from meshlab.incident.record import Incident, begin_recording, build_incident_from_samples
+from meshlab.incident.record import Incident, begin_recording
 from meshlab.incident.watch import UNHEALTHY_BASELINE_NOTE, record_cluster
 from meshlab.model import InputError, Timeline
+from support.sample_incidents import build_incident_from_samples
 
 
 def test_incident_round_trips(tmp_path, cluster):

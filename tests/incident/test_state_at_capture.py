@@ -15,12 +15,12 @@ import pytest
 from typer.testing import CliRunner
 
 import meshlab
-from meshlab.cli import app
+from meshlab.commands.cli import app
+from meshlab.importers.snapshot import Coverage, Health, Outcome, Snapshot, system_record
+from meshlab.importers.snapshot.files import read_snapshot
+from meshlab.importers.snapshot.storage import MANIFEST, RECORDS, save_snapshot
 from meshlab.incident.pipeline import PipelineResult, analyse_files
 from meshlab.model import InputError
-from meshlab.model.snapshot import Coverage, Health, Outcome, Snapshot, system_record
-from meshlab.model.snapshot.files import read_snapshot
-from meshlab.model.snapshot.storage import MANIFEST, RECORDS, save_snapshot
 
 Object = dict[str, Any]
 Triage = Callable[[dict[str, str] | Snapshot], PipelineResult]

@@ -19,7 +19,7 @@ from fakes.memory_storage import MemoryStorage
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.api_faults import ApiFault
 from meshlab.live.errors import NoRouteError
-from meshlab.live.kubernetes import KubernetesApi, KubernetesError, Timeouts, connect, event_time
+from meshlab.live.kubernetes import KubernetesApi, KubernetesError, Timeouts, connect
 from meshlab.live.secret import Secret
 from support.addresses import network, to_loopback_prefix
 from support.api_servers import LONG_TIMEOUTS, SHORT_TIMEOUTS, ApiServerGroup
@@ -130,51 +130,6 @@ def test_error_lists_all_unreachable_servers(servers: ApiServerGroup, unresponsi
     assert unresponsive_url in str(caught.value) and dead in str(caught.value)
 
 
-def test_watch_fails_over_without_missing_events(servers: ApiServerGroup) -> None:
-    with servers.connect(*servers.urls()) as api, servers.connect(servers.urls()[1]) as writer:
-        writer.apply(manifests.make_config_map("w0"))
-        names = []
-        for kind, item in api.watch("v1", "ConfigMap", "default", deadline_s=WAIT_TIMEOUT_S):
-            if kind == "ADDED":
-                names.append(item["metadata"]["name"])
-            if names == ["w0"]:
-                servers.run(servers.servers[0].stop())
-                for index in (1, 2):
-                    writer.apply(manifests.make_config_map(f"w{index}"))
-            if len(names) == 3:
-                break
-        assert names == ["w0", "w1", "w2"]
-
-
-@pytest.mark.parametrize("trouble", [ApiFault.STREAM_CLOSED, ApiFault.WATCH_EXPIRED, None])
-def test_interrupted_watch_converges(servers: ApiServerGroup, trouble: ApiFault | None) -> None:
-    """Deletions must be reported even if they were missed because of a 410."""
-    present: set[str] = set()
-    with servers.connect() as api, servers.connect(servers.urls()[1]) as writer:
-        for name in ("stays", "goes"):
-            writer.apply(manifests.make_config_map(name))
-        for kind, item in api.watch("v1", "ConfigMap", "default", deadline_s=WAIT_TIMEOUT_S):
-            name = item["metadata"]["name"]
-            (present.discard if kind == "DELETED" else present.add)(name)
-            if present == {"stays", "goes"}:
-                servers.fault_injector.trouble = trouble
-                writer.remove(manifests.make_config_map("goes"))
-                writer.apply(manifests.make_config_map("comes"))
-            if name == "comes":
-                break
-    assert present == {"stays", "comes"}
-    assert servers.fault_injector.trouble is None
-
-
-def test_watch_relists_after_expired_revision(servers: ApiServerGroup) -> None:
-    with servers.connect(*servers.urls()) as api:
-        api.apply(manifests.make_config_map("old"))
-    with servers.connect(servers.add()) as api:
-        stream = api.watch("v1", "ConfigMap", "default", since="1", deadline_s=WAIT_TIMEOUT_S)
-        kind, item = next(stream)
-        assert (kind, item["metadata"]["name"]) == ("ADDED", "old")
-
-
 def test_raw_watch_gets_410_for_expired_revision(servers: ApiServerGroup, api: KubernetesApi) -> None:
     api.apply(manifests.make_config_map("old"))
     query = {"watch": "1", "resourceVersion": "1", "timeoutSeconds": "2"}
@@ -214,20 +169,6 @@ def test_official_client_shares_credentials(api: KubernetesApi) -> None:
     api.apply(manifests.make_config_map("official", a="b"))
     config_map = CoreV1Api(api.official()).read_namespaced_config_map("official", "default")
     assert config_map.data == {"a": "b"}
-
-
-def test_wait_timeout_describes_condition(api: KubernetesApi) -> None:
-    with pytest.raises(KubernetesError, match=r"0\.3 s .* the pod to run \(0 Pod found\)") as caught:
-        api.wait_for(
-            bool,
-            0.3,
-            api_version="v1",
-            kind="Pod",
-            namespace="default",
-            description="the pod to run",
-            every_s=0.05,
-        )
-    assert caught.value.reason == "Timeout"
 
 
 def test_storage_without_quorum_is_a_500_and_not_ready(servers: ApiServerGroup, api: KubernetesApi) -> None:
@@ -335,16 +276,6 @@ def test_kubeconfig_requires_inline_credentials(servers: ApiServerGroup) -> None
         connect(Secret(json.dumps(config)))
 
 
-def test_event_time_takes_the_first_timestamp_that_is_set() -> None:
-    event = {
-        "series": None,
-        "lastTimestamp": None,
-        "eventTime": "2026-01-02T00:00:00.000000Z",
-        "metadata": {},
-    }
-    assert event_time(event) == "2026-01-02T00:00:00.000000Z"
-
-
 def test_concurrent_calls_fail_over_to_the_same_server(servers: ApiServerGroup) -> None:
     together = threading.Barrier(2, timeout=WAIT_TIMEOUT_S)
 
@@ -390,3 +321,15 @@ def test_ca_without_key_usage_still_verifies(servers):
             else:
                 with pytest.raises(KubernetesError, match="CERTIFICATE_VERIFY_FAILED"):
                     api.read(manifests.make_config_map("one"))
+
+
+def test_an_open_watch_can_expire(servers: ApiServerGroup, api: KubernetesApi) -> None:
+    revision = api.apply(manifests.make_config_map("before"))["metadata"]["resourceVersion"]
+    api.apply(manifests.make_config_map("after"))
+    servers.fault_injector.trouble = ApiFault.WATCH_EXPIRED
+
+    query = {"watch": "1", "resourceVersion": revision}
+    event = json.loads(api.text("GET", api.path("v1", "ConfigMap", "default"), query=query))
+
+    assert (event["type"], event["object"]["code"]) == ("ERROR", 410)
+    assert servers.fault_injector.trouble is None

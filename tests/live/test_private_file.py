@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from meshlab.base.errors import InputError
 from meshlab.commands.bringup.credentials import write_kubeconfig
 from meshlab.live import private_file
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
-from meshlab.model.errors import InputError
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from meshlab.base.environment.plugins import Plugin
 from meshlab.model import MeshlabError, Workload
 from meshlab.model.chains import settings
-from meshlab.model.environment.plugins import Plugin
 from meshlab.model.profiles import client_plugins
 from meshlab.model.profiles.deployment import NodeSettings
 from meshlab.model.profiles.geth import GETH
@@ -25,6 +25,7 @@ import meshlab
 
 cluster = meshlab.load("hardened").add_machine("worker-7", like="worker-5")
 cluster = cluster.add_workload("other", like="ethereum", machines=["worker-7"], image="example/basalt:v1.0.0")
+cluster = cluster.update("hardened", backups={"url": "s3://acme/prod", "region": "us-east-1"})
 cluster.update("other", client="basalt").save("cluster.yaml")
 subprocess.run([sys.executable, "-m", "meshlab", "export", "cluster.yaml", "-o", "out"], check=True, stdout=2)
 print(json.dumps({

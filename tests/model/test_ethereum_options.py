@@ -120,6 +120,12 @@ def test_notes_name_what_a_private_network_lacks_until_it_is_supplied(configure)
     )
 
 
+@pytest.mark.parametrize(("name", "is_read"), [("bootstrap_nodes.yaml", True), ("boot_enr.yaml", False)])
+def test_only_the_boot_file_that_lighthouse_reads_ends_the_note(configure, name, is_read):
+    files = {"genesis.json": json.dumps(GENESIS), "config.yaml": "-", "genesis.ssz": "-", name: "- enr:-"}
+    assert (configure("private", "", {"--bootnodes": ENODE}, files=files).notes == ()) == is_read
+
+
 def test_a_plan_shows_the_notes(tmp_path):
     (tmp_path / "genesis.json").write_text(json.dumps(GENESIS))
     cluster = meshlab.reference().update(

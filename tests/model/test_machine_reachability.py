@@ -8,17 +8,19 @@ from pathlib import Path
 import pytest
 
 from fakes.fake_operations import make_fast_target
-from meshlab.availability import availability
+from meshlab.capacity.explore import explore
+from meshlab.capacity.report import capacity_plan, compute_answers
 from meshlab.model import InputError, Machine, Topology
 from meshlab.model.components import FirewallRule
 from meshlab.model.network.reachability import can_never_connect, find_closed_port
 from meshlab.model.spec import reference
-from meshlab.planning.explore import explore
-from meshlab.planning.latency import latency
-from meshlab.planning.report import capacity_plan, compute_answers
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.builder import CannotPlan
-from meshlab.simulate import Scenario, compute_steady_state, simulate
+from meshlab.simulate.availability import availability
+from meshlab.simulate.latency import latency
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.run.steady_state import compute_steady_state
+from meshlab.simulate.scenario.scenario import Scenario
 
 
 @pytest.fixture(scope="module")

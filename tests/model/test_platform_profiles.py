@@ -13,7 +13,7 @@ from meshlab.model.platform.profiles import PlatformProfile, load_bundled_profil
 from meshlab.model.spec import dump, parse
 from meshlab.model.spec.profile_file import read_profiles
 from meshlab.model.spec.schemas.profiles import ProfileSpec
-from meshlab.simulate import compute_steady_state
+from meshlab.simulate.run.steady_state import compute_steady_state
 
 PROFILES = """profiles:
   - name: acme-db

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 
 import pytest
 
 import meshlab
+from meshlab.capacity.forecast import recoveries
+from meshlab.capacity.inputs import with_inputs
+from meshlab.live.target import Target
 from meshlab.model import Distribution
-from meshlab.model.chains.recovery import estimate_recovery
+from meshlab.model.chains.recovery import estimate_recovery, format_time_range
 from meshlab.model.inputs import Inputs, Measurement, Trend
-from meshlab.planning.capacity import recoveries
-from meshlab.planning.inputs import with_inputs
+from meshlab.provision.modelled.change import predict_change
+from meshlab.provision.systems.chains.replica_steps import estimate_sync
+from support.doc_snippets import ROOT
 
 HOUR, DAY = 3_600, 86_400
 ARCHIVE = {"url": "https://files.example/data.tgz", "checksum": "md5:" + "0" * 32}
@@ -36,6 +41,52 @@ def with_uplink(cluster, bandwidth):
 def with_size(cluster, name, terabytes):
     row = {"workload": name, "quantity": "size", "mid": terabytes, "unit": "TB"}
     return with_inputs(cluster.topology, growth=[row])
+
+
+RETH = HARDENED.update("ethereum", image="ghcr.io/paradigmxyz/reth:VERSION")
+
+
+def read_published(case):
+    """Return the published times in seconds, and meshlab's figure, from a row of docs/accuracy.md."""
+    page = (ROOT / "docs/accuracy.md").read_text(encoding="utf-8")
+    published, predicted = re.search(rf"^\| {case} \| (.+?) \(.+?\| (.+?) \|", page, re.MULTILINE).groups()
+    unit_s = {"min": 60, "h": HOUR}[published.split()[-1]]
+    return [int(number) * unit_s for number in re.findall(r"\d+", published)], predicted
+
+
+@pytest.mark.parametrize(
+    ("case", "cluster", "name"),
+    [
+        ("Agave, first start", HARDENED, "solana"),
+        ("Agave, first start on EC2", HARDENED, "solana"),
+        ("Reth beta, full node from genesis", RETH, "ethereum"),
+        ("Reth, archive node", RETH.update("ethereum", mode="archive"), "ethereum"),
+        ("geth, snap sync on EC2", HARDENED, "ethereum"),
+    ],
+    ids=["agave", "agave on ec2", "reth", "reth archive", "geth"],
+)
+def test_the_range_of_a_first_sync_covers_the_published_times(case, cluster, name):
+    published_s, predicted = read_published(case)
+    recovery = estimate(cluster, name)
+    low_s, high_s = (recovery.unattended.quantile(p) for p in (0.05, 0.95))
+    assert low_s <= min(published_s) <= max(published_s) <= high_s
+    assert recovery.describe_resync() == predicted
+    assert recovery.describe_first_sync().startswith(predicted)
+    step = estimate_sync(name, recovery.unattended).for_target(Target.live())
+    assert format_time_range(step) == predicted
+
+
+def test_a_restart_of_agave_takes_the_published_time_in_a_plan_and_in_a_simulation():
+    (low_s, high_s), predicted = read_published("Agave 1.18, restart")
+    restart_s = estimate(HARDENED, "solana").compute_restart_s()
+    assert low_s <= restart_s <= high_s
+    assert predicted == f"{restart_s / 60:.0f} min"
+    [plan] = predict_change(HARDENED.topology, HARDENED.update("solana", memory="500GiB").topology).plans
+    waits = [step for step in plan if step.id.startswith("chains/") and "solana-0" in step.id]
+    assert sum(step.duration.quantile(0.5) for step in waits) == pytest.approx(restart_s)
+    single = HARDENED.update("solana", machines=["worker-1"])
+    crash = {"horizon": "6h", "faults": [{"at": "1m", "fail": "solana", "for": "1s"}]}
+    assert low_s <= single.simulate(crash, replicates=60).to_frame().loc["solana", "downtime_p50_s"] <= high_s
 
 
 def test_the_mode_and_an_archive_decide_the_time():
@@ -75,7 +126,7 @@ def test_no_restore_is_faster_than_its_download(narrow):
 
 def test_solana_downloads_a_snapshot_and_not_its_ledger():
     slow = with_uplink(HARDENED, "100Mbps")
-    assert estimate(slow, "solana", catch_up=10).resync.quantile(0.5) == pytest.approx(2 * 8 * 109e9 / 100e6)
+    assert estimate(slow, "solana", catch_up=10).resync.quantile(0.01) == pytest.approx(2 * 8 * 109e9 / 100e6)
     assert get_median(with_size(slow, "solana", 5), "solana") == get_median(slow, "solana")
 
 
@@ -108,7 +159,7 @@ def test_simulation_availability_and_the_report_agree_on_a_slow_resync():
     before, after = (
         c.availability("ethereum").to_frame().iloc[0].recovery_min_per_year for c in (single, slow)
     )
-    assert after - before == pytest.approx(0.008 * (resync_s - 6.19 * HOUR) / 60, rel=0.02)
+    assert after - before == pytest.approx(0.008 * (resync_s - 11.37 * HOUR) / 60, rel=0.02)
     [lost_disk] = (
         r for r in recoveries(slow, samples=200) if (r.workload, r.after) == ("ethereum", "a lost disk")
     )

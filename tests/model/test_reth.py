@@ -22,9 +22,9 @@ from meshlab.model.chains.replicas import list_replicas
 from meshlab.model.chains.settings import UnsupportedChainSettings, configure_node
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.clients import get_deployment, list_deployable_clients
-from meshlab.model.profiles.deployment import build_readiness_script
 from meshlab.model.profiles.ethereum_options import JWT_FILE
 from meshlab.model.profiles.options import parse_options
+from meshlab.model.profiles.readiness import build_readiness_script
 from meshlab.model.profiles.reth import RETH
 
 DEPLOYMENT = CHAINS["ethereum"].deployment
@@ -153,7 +153,7 @@ def test_every_execution_client_pairs_with_every_consensus_client(configure):
 @pytest.mark.parametrize(
     ("height", "age_s", "is_ready"), [(26, 5, True), (26, 600, False), (0, 5, False), (None, 0, False)]
 )
-def test_the_probe_passes_only_with_a_recent_head(height, age_s, is_ready):
+def test_the_probe_passes_only_with_a_recent_head(tmp_path, height, age_s, is_ready):
     requests = []
     block = None if height is None else {"number": hex(height), "timestamp": hex(int(time.time()) - age_s)}
 
@@ -169,7 +169,8 @@ def test_the_probe_passes_only_with_a_recent_head(height, age_s, is_ready):
         thread = threading.Thread(target=server.handle_request)
         thread.start()
         script = build_readiness_script(RETH.head_command.replace("8545", str(server.server_port)), 36)
-        result = subprocess.run(["sh", "-c", script], capture_output=True, text=True, timeout=20)
+        local_script = script.replace("/tmp/", f"{tmp_path}/")
+        result = subprocess.run(["sh", "-c", local_script], capture_output=True, text=True, timeout=20)
         thread.join()
     assert [request["method"] for request in requests] == ["eth_getBlockByNumber"]
     assert (result.returncode == 0) == is_ready, result

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import random
+from types import SimpleNamespace
 
 import pytest
 
 from fakes.leaks import LEAKS, fill
-from meshlab.model.masking.settings import find_secret_lines
+from meshlab.base.masking.settings import find_secret_lines
+from meshlab.model.chains.files import require_deployable
+from meshlab.model.chains.settings import UnsupportedChainSettings
 
 FORMATS = {
     "a.toml": '[Node]\n{} = "{}"\n',
@@ -57,6 +60,22 @@ def test_only_secrets_are_found(file_name: str) -> None:
 
 def test_every_leak_of_a_log_is_found_in_a_file() -> None:
     assert [template for template in LEAKS if not find_lines(template + "\n")] == []
+
+
+def check_file(name: str, content: bytes) -> None:
+    workload = SimpleNamespace(name="node", files=(name,))
+    require_deployable(SimpleNamespace(workload=workload, files={name: content}))
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "cp1252", "utf-16"])
+def test_a_secret_is_found_in_any_encoding(encoding: str) -> None:
+    with pytest.raises(UnsupportedChainSettings, match=r"these lines: 2$"):
+        check_file("a.conf", "# Zürich\npassword = qidezoz7\n".encode(encoding))
+
+
+def test_a_binary_file_holds_no_secret() -> None:
+    rng = random.Random(1)
+    check_file("genesis.ssz", b"".join(rng.randbytes(80) + bytes(25) for _ in range(5000)))
 
 
 def test_the_file_name_distinguishes_a_hash_from_a_key() -> None:

@@ -10,12 +10,12 @@ import time
 import pytest
 
 import meshlab
+from meshlab.base.parsing.table import parse_table
 from meshlab.emulate.pods.command_validation import check_arguments, check_command
 from meshlab.model import InputError
 from meshlab.model.chains.replicas import list_replicas
 from meshlab.model.chains.settings import UnsupportedChainSettings
 from meshlab.model.data_files import read_bundled_csv
-from meshlab.model.parsing.table import parse_table
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.options import parse_options
 from meshlab.provision.manifests.chains import build_stateful_set

@@ -9,12 +9,12 @@ from xml.etree import ElementTree
 import pytest
 
 import meshlab
+from meshlab.base.parsing.hocon import get_setting, parse_hocon
+from meshlab.base.parsing.table import parse_table
 from meshlab.model import InputError
 from meshlab.model.chains.replicas import list_replicas
 from meshlab.model.chains.settings import UnsupportedChainSettings
 from meshlab.model.data_files import read_bundled_csv
-from meshlab.model.parsing.hocon import get_setting, parse_hocon
-from meshlab.model.parsing.table import parse_table
 from meshlab.model.profiles import CHAINS, tron_config
 from meshlab.provision.manifests.chains import build_stateful_set
 from support.real_cluster.private_tron import NETWORK

@@ -74,20 +74,19 @@ def test_sliders_update_results_and_plan_exports(
     panel.get_by_role("button", name="What if growth or load changes?").click()
     panel.locator(".meshlab-answer").wait_for()
     assert find_unlabelled_controls(tab, ".meshlab-editor-panel") == []
-    answer = panel.locator(".meshlab-answer")
     capacity_table = panel.locator("table.meshlab-room")
-    first, years = _parse_first_exhaustion(answer.inner_text())
+    first, years = _parse_first_exhaustion(capacity_table.inner_text())
     take_screenshot(tab, ".meshlab-editor-panel", tmp_path / "whatif.png")
 
     panel.get_by_role("slider", name="data growth multiplier").focus()
     for _ in range(10):
         tab.keyboard.press("ArrowRight")
     wait_until(
-        lambda: abs(_parse_first_exhaustion(answer.inner_text())[1] - years / 2) < 0.1,
+        lambda: abs(_parse_first_exhaustion(capacity_table.inner_text())[1] - years / 2) < 0.1,
         WAIT_TIMEOUT_S,
         "twice the growth to be answered",
     )
-    assert first in capacity_table.inner_text().replace(", ", "'s ")
+    assert _parse_first_exhaustion(capacity_table.inner_text())[0] == first
 
     panel.get_by_role("slider", name="extra workers").focus()
     tab.keyboard.press("ArrowRight")
@@ -99,7 +98,7 @@ def test_sliders_update_results_and_plan_exports(
     panel.get_by_role("link", name="../out/capacity-plan.html").wait_for(timeout=2_000 * WAIT_TIMEOUT_S)
     written = lab.root.parent / "out" / "capacity-plan.html"
     text = re.sub("<[^>]*>", "", written.read_text(encoding="utf-8"))
-    assert "cluster.yaml, changed: growth x 2, 1 more worker, planning horizon 24 months" in text
+    assert "cluster.yaml, changed: growth x 2, 1 more worker, horizon 24 months" in text
     assert (written.parent / "capacity-plan.md").exists()
     _check_provenance_links(tab.context.browser, written, tmp_path / "plan.png")
 
@@ -114,9 +113,9 @@ def test_sliders_update_results_and_plan_exports(
     tab.wait_for_function(f"{current} === 'notebooks/{FAILURES}'")
 
 
-def _parse_first_exhaustion(answer: str) -> tuple[str, float]:
-    match = re.search(r"(\S+'s [^.]*) runs out first, in ([\d.]+) ([dy])", answer)
-    assert match, answer
+def _parse_first_exhaustion(table: str) -> tuple[str, float]:
+    match = re.search(r"^(\S+, [^\t]+)\t([\d.]+) ([dy])", table, re.MULTILINE)
+    assert match, table
     return match.group(1), float(match.group(2)) / (365.25 if match.group(3) == "d" else 1)
 
 

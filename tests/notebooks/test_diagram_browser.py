@@ -110,7 +110,7 @@ def test_the_effect_of_a_click_is_beside_the_diagram_and_in_view(tab: Any) -> No
     chains, verdicts = panel.locator("table.meshlab-chains"), panel.locator("table.meshlab-verdicts")
     chains.evaluate("table => table.scrollIntoView()")
     find_component(panel, "worker-2").click()
-    expect(verdicts.get_by_role("row", name=re.compile("^ethereum"))).to_contain_text("degraded")
+    expect(verdicts.get_by_role("row", name=re.compile("^ethereum"))).to_contain_text("1 of 2 pods ready")
     for table in (chains, verdicts):
         expect(table).to_be_in_viewport(ratio=0.95)
     box = verdicts.bounding_box()
@@ -196,7 +196,7 @@ def test_verdict_of_a_click_is_in_view_with_three_sites(tab: Any) -> None:
         machine.click()
         expect(verdict).to_contain_text(name)
         expect(verdict).to_be_in_viewport(ratio=0.95)
-    expect(verdict).to_contain_text("etcd no-quorum")
+    expect(verdict).to_contain_text(re.compile("etcd.* unavailable"))
 
 
 def test_play_and_the_service_states_are_in_view_with_three_sites(tab: Any) -> None:

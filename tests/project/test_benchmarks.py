@@ -6,13 +6,12 @@ import importlib.util
 import json
 import os
 import subprocess
-import sys
 from pathlib import Path
 from types import ModuleType
 
 import pytest
 
-from support import needs
+from support.warm_python import start_warm_python
 
 ROOT = Path(__file__).parents[2]
 FOLDER = ROOT / "benchmarks"
@@ -34,7 +33,7 @@ def runner(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
 
 def run(*arguments: str) -> str:
     result = subprocess.run(
-        [sys.executable, *arguments], cwd=ROOT, capture_output=True, text=True, check=False
+        [*start_warm_python(), *arguments], cwd=ROOT, capture_output=True, text=True, check=False
     )
     assert result.returncode == 0, result.stderr[-2000:]
     return result.stdout
@@ -57,23 +56,6 @@ def test_benchmark_reports_valid_rows(name: str, runner: ModuleType) -> None:
                 assert row.ratio is not None and row.ratio > 0
 
 
-def test_cudd_baseline_evaluates_xor(
-    runner: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    needs.solver("dd", "dd with CUDD")
-    benchmark = importlib.import_module("availability")
-    events = "".join(
-        f'<define-basic-event name="{name}"><float value="{probability}"/></define-basic-event>'
-        for name, probability in (("a", 0.1), ("b", 0.2))
-    )
-    gate = '<define-gate name="top"><xor><basic-event name="a"/><basic-event name="b"/></xor></define-gate>'
-    (tmp_path / "xor.xml").write_text(
-        f'<opsa-mef><define-fault-tree name="t">{gate}{events}</define-fault-tree></opsa-mef>'
-    )
-    monkeypatch.setattr(benchmark, "DATA", tmp_path)
-    assert benchmark.run_cudd("xor", 600)["p"] == pytest.approx(0.1 * 0.8 + 0.9 * 0.2)
-
-
 def test_summary_includes_machine_and_load() -> None:
     output = run("benchmarks", "startup", "--small")
     above, table, below = output.strip().split("\n\n")
@@ -86,8 +68,8 @@ def test_summary_includes_machine_and_load() -> None:
 
 def test_failed_benchmark_fails_run(runner: ModuleType, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(runner, "FOLDER", ROOT / "nowhere")
-    with pytest.raises(SystemExit, match="des ended with exit code"):
-        runner.run_benchmark("des", small=True)
+    with pytest.raises(SystemExit, match="raft ended with exit code"):
+        runner.run_benchmark("raft", small=True)
 
 
 def test_ratio_is_speedup(runner: ModuleType) -> None:

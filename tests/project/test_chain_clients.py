@@ -16,7 +16,7 @@ import pytest
 
 from meshlab.model import InputError, data_files
 from meshlab.model.profiles import CHAIN_BY_PROGRAM, CHAINS
-from meshlab.parameters import Parameters
+from meshlab.simulate.parameters import Parameters
 
 ROOT = Path(__file__).parents[2]
 SOURCE = ROOT / "src/meshlab"
@@ -140,7 +140,7 @@ def test_chain_table_with_another_header_is_rejected(text: str, tmp_path: Path, 
 
 def install_with_example_chain(package: Path) -> None:
     """Copy meshlab, add the files of an invented chain, and register it."""
-    shutil.copytree(SOURCE, package)
+    shutil.copytree(SOURCE, package, ignore=shutil.ignore_patterns("*.pyc.*"))  # bytecode being written
     shutil.copytree(ROOT / "data", package / "data")
     shutil.copytree(ROOT / "pods", package / "pods")
     shutil.copytree(ROOT / "tests/data/example-chain", package, dirs_exist_ok=True)

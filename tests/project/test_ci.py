@@ -15,12 +15,12 @@ RUN = Path(__file__).parents[2] / ".ci" / "run"
 BROWSER = "chromium fonts-dejavu-core"
 NFTABLES = "nftables iproute2"
 SSH_HOST = "openssh-server"
-SINGLE_PROGRAMS = ["scram", "busybox", "jq"]
+SINGLE_PROGRAMS = ["scram", "busybox", "jq", "gpg", "curl"]
 MARKERS = ("long", "embedded", "background", "nightly", "vendor")
 
 
 def link_programs(folder: Path) -> None:
-    for program in ("bash", "dirname", "mktemp", "nice", "rm", "timeout"):
+    for program in ("bash", "dirname", "mktemp", "nice", "rm", "sleep", "timeout"):
         (folder / program).symlink_to(str(shutil.which(program)))
     (folder / "python3").symlink_to(sys.executable)
 
@@ -33,7 +33,7 @@ def make_environment(folder: Path) -> dict[str, str]:
     ("installed", "expected"),
     [
         ((), [BROWSER, NFTABLES, SSH_HOST, *SINGLE_PROGRAMS]),
-        (("google-chrome", "nft", "jq"), [NFTABLES, SSH_HOST, "scram", "busybox"]),
+        (("google-chrome", "nft", "jq"), [NFTABLES, SSH_HOST, "scram", "busybox", "gpg", "curl"]),
         (("sshd", "nft", "ip", *SINGLE_PROGRAMS), [BROWSER]),
         (("chromium", "sshd", "nft", "ip", *SINGLE_PROGRAMS), []),
     ],
@@ -73,9 +73,8 @@ def test_missing_programs_install_independently(
         "*'and background'*",
         "*'and embedded'*",
         "test-cluster",
-        "test-slice",
-        "wheel-check*",
-        "compiled",
+        "wheel-check*jobs",
+        "wheel-check*workflow",
         "create*",
     ],
 )
@@ -102,7 +101,7 @@ def list_targets(tmp_path: Path):
             [tmp_path / "bash", RUN, *parts], env=make_environment(tmp_path), text=True
         )
         targets = {line.removeprefix("make ") for line in output.splitlines() if line.startswith("make ")}
-        return targets - {".venv/.ready", "compiled"}
+        return targets - {".venv/.ready", ".venv/.test-ready"}
 
     return run
 
@@ -119,8 +118,9 @@ def test_each_test_runs_exactly_once(list_targets, jobs) -> None:
     assert sorted(target for target in targets if not target.startswith("test ")) == [
         "lint docs",
         "test-cluster",
-        "test-slice",
+        *(["test-slice"] if len(jobs) > 1 else []),  # One run has no time for it.
         "wheel-check CHECK=--lowest jobs",
+        "wheel-check CHECK=workflow",
     ]
     for values in product((False, True), repeat=len(MARKERS)):
         marks = dict(zip(MARKERS, values, strict=True))

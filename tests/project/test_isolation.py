@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from meshlab.base.environment.user_cache import get_user_cache_dir
 from meshlab.live.target import Target
-from meshlab.model.environment.user_cache import get_user_cache_dir
 from meshlab.provision.state.workspace import get_keys_root
 from support import isolation
 
@@ -20,7 +20,7 @@ from pathlib import Path
 from support.isolation import Isolation
 
 def pytest_configure(config):
-    config.pluginmanager.register(Isolation(Path(__file__).parent))
+    config.pluginmanager.register(Isolation(Path(__file__).parent, shared_files=["../../probe"]))
 """
 POINTER = ".local/state/meshlab/live/clusters/hybrid/strongbox.key-at"
 
@@ -96,6 +96,7 @@ def test_permitted_writes_pass(home: Path, body: str) -> None:
         ("subprocess.run(['rm', USER / {!r}])", POINTER, 1),
         ("subprocess.run(['mkdir', '-p', USER / {!r}])", ".config/meshlab/keys", 0),
         ("subprocess.run(['mkdir', USER / {!r}])", "../meshlab-test-keys", 0),
+        ("subprocess.run(['touch', USER / {!r}])", "../probe", 0),
     ],
 )
 def test_a_write_outside_fails_the_run(home: Path, body: str, path: str, workers: int) -> None:

@@ -47,7 +47,6 @@ def find_required_dependencies(tree: ast.AST) -> set[str]:
         "needs.format_skip_reason": 0,
         "needs.skip": 0,
         "needs.package": 1,
-        "needs.solver": 1,
     }
     arguments = [call.args[argument_index[name]] for name, call in find_calls(tree) if name in argument_index]
     return {str(argument.value) for argument in arguments if isinstance(argument, ast.Constant)}

@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from fakes import fake_operations
 from fakes.fake_operations import FakeCloud, make_fast_target
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import reference
 from meshlab.provision.plan.builder import PlanBuilder
+from support.provision.crash_points import get_fake_runner
 
 
 @pytest.fixture(autouse=True)
@@ -52,5 +51,5 @@ def cluster() -> Topology:
 
 
 @pytest.fixture
-def fake_runner() -> tuple[str, str]:
-    return (sys.executable, str(Path(fake_operations.__file__).parents[1] / "fake_runner.py"))
+def fake_runner() -> tuple[str, ...]:
+    return get_fake_runner()

@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 
 from fakes.talos_site import TalosTestSite, call, shared_bundle, start_talos_site, until, with_kubernetes
 from meshlab.api.live.binding import bind
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.emulate.network.addresses import loopback
 from meshlab.live import yaml_text
 from meshlab.live.metrics import stream_etcd_metrics

@@ -14,16 +14,18 @@ from meshlab.live.target import Target
 from meshlab.model.alerts import build_certificate_group
 from meshlab.model.platform.chain_service import get_max_head_age_s
 from meshlab.model.profiles import CHAINS
-from meshlab.model.profiles.deployment import build_readiness_script
-from meshlab.provision.export.files import export_files
+from meshlab.model.profiles.readiness import build_readiness_script
 from support import needs
 from support.chain_evidence import START, add_ethereum_workload, load_files, write_series
+from support.exports import export_files
 
 MINUTE, HOUR, DAY = 60, 3600, 86400
 FAULT = 5 * MINUTE
 """When a fault begins."""
 TODAY = datetime(2027, 1, 2, tzinfo=UTC).timestamp()
 MASTERS = ("master-1", "master-2", "master-3")
+WORKERS = tuple(f"worker-{number}" for number in range(1, 7))
+REPLICAS = tuple(f"{role}-{number}-0" for role in CHAINS for number in (0, 1))
 TURN_S = {"ethereum": 12 * MINUTE, "tron": 15 * MINUTE, "solana": 30 * MINUTE}
 
 
@@ -69,6 +71,7 @@ def read_metrics(program, labels, now, state):
             'vault_core_unsealed|cluster="vault"': int(is_unsealed),
             "vault_core_active": int(is_unsealed and labels["instance"] == state.get("active", "vault-0")),
         },
+        "kubelet": {},
         "etcd": {"etcd_server_has_leader": int(not state.get("leaderless"))},
     }[program]
 
@@ -95,15 +98,22 @@ def assert_fired(
 ):
     """Assert which alerts fire at any time. Each is a name, and the instance, workload or site that it is about.
 
-    `volumes` has a function of time for the free fraction of each claim of 1 TB.
+    `volumes` has a function of time for the free fraction of each claim of 1 TB, which the exported job scrapes.
     """
     files = files or export()
     rules = yaml_text.load(files["prometheus/rules.yaml"].replace("- time()", f"- time() - {start:.0f}"))
     rules["groups"] = [group for group in rules["groups"] if groups in group["name"]]
     times = range(0, span_s + 1, step_s)
     series = list(iter_series(files, times, get_state))
+    jobs = {job["job_name"]: job for job in yaml_text.load(files["prometheus/scrape.yaml"])["scrape_configs"]}
+    kubelets = {
+        target["labels"]["node"]: target["labels"] for target in jobs["meshlab-kubelet"]["static_configs"]
+    }
+    recorded = [rule["labels"] for group in rules["groups"] for rule in group["rules"]]
+    nodes = {labels.get("persistentvolumeclaim"): labels.get("node") for labels in recorded}
     for claim, get_free in (volumes or {}).items():
-        labels = f'{{namespace="chains",persistentvolumeclaim="{claim}"}}'
+        scraped = kubelets[nodes[claim]] | {"namespace": "chains", "persistentvolumeclaim": claim}
+        labels = "{" + ",".join(f'{label}="{value}"' for label, value in scraped.items()) + "}"
         free = " ".join(f"{get_free(now) * 1e12:.0f}" for now in times)
         series.append({"series": f"kubelet_volume_stats_available_bytes{labels}", "values": free})
         series.append(
@@ -145,8 +155,10 @@ def down(elapsed):
 
 @pytest.mark.parametrize("extra", [{}, {"needed": 2}])
 def test_promtool_accepts_the_configuration(tmp_path, extra):
+    (tmp_path / "token").touch()  # promtool looks for the token that a pod has.
     for name in ("scrape.yaml", "rules.yaml"):
-        (tmp_path / name).write_text(export(**extra)[f"prometheus/{name}"])
+        text = export(**extra)[f"prometheus/{name}"]
+        (tmp_path / name).write_text(text.replace("/var/run/secrets/kubernetes.io/serviceaccount/", ""))
     run_promtool(tmp_path, "check", "config", "--lint-fatal", "scrape.yaml")
 
 
@@ -249,11 +261,12 @@ SCENARIOS = {
         [("EtcdNoSpareVoter", ""), ("TargetDown", "master-2")],
     ),
     "the data centre is cut off": (
-        fault(down, *(f"{role}-{number}-0" for role in CHAINS for number in (0, 1))),
+        fault(down, *REPLICAS, *WORKERS),
         "sites",
         9,
         [("SiteCutOff", "dc-1")],
     ),
+    "only the kubelets of the data centre answer": (fault(down, *REPLICAS), "sites", 9, []),
 }
 
 
@@ -314,7 +327,7 @@ def test_heights_are_compared_only_within_a_service(tmp_path, network, expected)
 def test_probe_alerts_and_triage_agree_on_the_head_age(tmp_path, role, excess_s):
     limit_s, block_s = get_max_head_age_s(role), CHAINS[role].block_interval
     age_s = limit_s + excess_s
-    script = build_readiness_script(f"echo 500 {age_s}", limit_s)
+    script = build_readiness_script(f"echo 500 {age_s}", limit_s).replace("/tmp/", f"{tmp_path}/")
     serves = subprocess.run(["sh", "-c", script], capture_output=True, check=False).returncode == 0
     assert serves == (excess_s < 0)
 
@@ -336,7 +349,7 @@ def test_probe_alerts_and_triage_agree_on_the_head_age(tmp_path, role, excess_s)
     assert set(states) == {"following" if serves else "falling behind"}
 
 
-@pytest.mark.parametrize(("hours", "expected"), [(23, []), (25, [("FirstSyncOverdue", "ethereum-1-0")])])
+@pytest.mark.parametrize(("hours", "expected"), [(71, []), (73, [("FirstSyncOverdue", "ethereum-1-0")])])
 def test_a_first_sync_may_take_three_times_its_estimate(tmp_path, hours, expected):
     get_state = fault(lambda elapsed: {"height": 0}, "ethereum-1-0", start=0)
     assert_fired(tmp_path, expected, get_state, hours * HOUR, groups="chain-ethereum", step_s=5 * MINUTE)
@@ -369,8 +382,25 @@ def test_a_fork_that_a_client_lacks_is_reported_two_weeks_ahead(tmp_path, day, e
     assert_fired(tmp_path, expected, fault(down), 3 * MINUTE, groups="forks", start=start, files=files)
 
 
-@pytest.mark.parametrize(("days_left", "expected"), [(31, []), (29, [("VaultCertificateExpiring", "")])])
+def test_a_volume_that_no_job_scrapes_is_reported(tmp_path):
+    volumes = {"data-tron-0-0": lambda now: 0.5}
+    expected = [("MetricMissing", "tron-1-0")]
+    assert_fired(
+        tmp_path, expected, fault(down), 3 * HOUR, groups="disks-tron", step_s=MINUTE, volumes=volumes
+    )
+
+
+@pytest.mark.parametrize(
+    ("days_left", "expected"),
+    [
+        (31, []),
+        (29, [("VaultCertificateExpiring", "vault-server")]),
+        (None, [("MetricMissing", "vault-server")]),
+    ],
+)
 def test_vaults_certificate_is_reported_a_month_ahead(tmp_path, days_left, expected):
-    group = build_certificate_group("hardened", "vault", datetime.fromtimestamp(TODAY + days_left * DAY, UTC))
-    files = export() | {"prometheus/rules.yaml": yaml_text.dump({"groups": [group]})}
-    assert_fired(tmp_path, expected, fault(down), 3 * MINUTE, files=files)
+    groups = yaml_text.load(export()["prometheus/rules.yaml"])["groups"]
+    if days_left:
+        groups.append(build_certificate_group("hardened", f"{TODAY + days_left * DAY:.0f}"))
+    files = export() | {"prometheus/rules.yaml": yaml_text.dump({"groups": groups})}
+    assert_fired(tmp_path, expected, fault(down), 3 * HOUR, groups="vault", step_s=MINUTE, files=files)

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from meshlab import cli
+from meshlab.commands import cli
 from meshlab.commands.bringup.options import select_target
 from meshlab.live.secret import Secret
 from meshlab.model import InputError, Topology

@@ -15,6 +15,7 @@ import pytest
 
 from fakes.fake_operations import make_kubeconfig
 from fakes.healthy_cluster import ClusterFaults, HealthyCluster, get_shared_ca, patch_aws
+from meshlab.capacity.advise import advise
 from meshlab.commands.bringup.plan_text import format_steps
 from meshlab.live import kubernetes_streams
 from meshlab.live.kubernetes import KubernetesError
@@ -22,8 +23,7 @@ from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.model.messages.replacement import APPLY
-from meshlab.planning.advise import advise
+from meshlab.model.worker_replacement import APPLY
 from meshlab.provision import partial_update
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.compare import compare

@@ -51,7 +51,7 @@ INJECTED_PROBLEMS: dict[str, tuple[str, dict[str, Any]]] = {
     "vCPU quota": ("aws.quota.vcpus", {"aws": {"standard_vcpus": 2}}),
     "Elastic IP quota": ("aws.quota.addresses", {"aws": {"addresses": 0}}),
     "VPC quota": ("aws.quota.vpcs", {"aws": {"vpcs": 1}}),
-    "no AMI": ("aws.image", {"aws": {}, "edit": ("name: shop", "name: shop\nversions: {talos: v1.13.77}")}),
+    "no AMI": ("aws.image", {"aws": {}, "edit": ("talos: v1.13.9", "talos: v1.13.77")}),
     "zone id": ("aws.zones", {"aws": {}, "edit": ("use1-az1", "use1-az5")}),
     "no right to launch": (
         "aws.rights",
@@ -246,7 +246,7 @@ def test_the_panel_of_a_stopped_run_accepts_a_wipe(lab: DoctorLab) -> None:
 @pytest.mark.long
 @pytest.mark.nightly
 def test_wipe_approval_survives_crashes_until_run_ends(
-    lab: DoctorLab, fake_runner: tuple[str, str], monkeypatch: pytest.MonkeyPatch
+    lab: DoctorLab, fake_runner: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     live, plan = run_until_occupied_disk(lab)
     phrase = f"{format_approval_phrase(plan)} wipe {WIPE}"

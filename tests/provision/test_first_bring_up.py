@@ -15,13 +15,15 @@ from meshlab.api.provisioning.doctor import DoctorReport
 from meshlab.api.scaffold import init_project
 from meshlab.commands.screen import format_result
 from meshlab.live.checks import CheckResult
+from meshlab.live.clients import Clients
 from meshlab.live.target import Target
 from meshlab.live.target_lookup import TARGET_FILE, format_target_file, target_for
 from meshlab.model.spec import data_file, parse
 from meshlab.provision.doctor import first_bring_up
 from meshlab.provision.doctor.checklist import Checklist
 from meshlab.provision.doctor.first_bring_up import STEPS, Evidence, assess_steps, name_files
-from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.systems.verify import VERIFY_STEP_ID
 from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
 from support.doc_snippets import ROOT
@@ -57,6 +59,21 @@ def test_the_target_file_has_the_region_of_the_spec(tmp_path):
     (tmp_path / TARGET_FILE).write_text(format_target_file(topology))
     written = target_for(str(tmp_path / TARGET_FILE), topology)
     assert (written.region, written.reach) == ("eu-west-1", target_for("live", topology).reach)
+
+
+def test_a_target_without_a_region_has_that_of_the_spec(tmp_path):
+    cluster = HARDENED.update(HARDENED.topology.aws_region, region="eu-west-1")
+    (file := tmp_path / TARGET_FILE).write_text('{"name": "prod"}')
+    for target in (file, Target.load(file), Target.live(), "live"):
+        assert cluster.bind(target).binding.target.region == "eu-west-1"
+
+
+def test_a_target_in_another_region_than_the_spec_creates_nothing_in_aws(tmp_path):
+    target = Target("prod", tmp_path, region="ap-south-1", clients=Clients())
+    with pytest.raises(CannotPlan, match=r"ap-south-1.*us-east-1"):
+        PlanRequest().plan(HARDENED.topology, target, None, compare_live=False)
+    assert PlanRequest(only="workloads").plan(HARDENED.topology, target, None, compare_live=False).steps
+    assert PlanRequest(destroy=True).plan(HARDENED.topology, target, None, compare_live=False).steps
 
 
 @pytest.mark.long
@@ -114,9 +131,7 @@ def test_a_finished_run_completes_its_steps(assess):
 
 
 def test_each_mode_has_its_own_steps(assess):
-    assert assess().keys() ^ assess(mode="direct").keys() == {
-        *("omni-account", "etcd-backups", "media", "etcd-snapshots")
-    }
+    assert assess().keys() ^ assess(mode="direct").keys() == {*("omni-account", "etcd-backups", "media")}
 
 
 def test_commands_name_the_files_of_the_user(assess):

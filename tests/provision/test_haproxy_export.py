@@ -2,23 +2,31 @@
 
 from __future__ import annotations
 
+import base64
 import http.client
 import queue
 import socket
+import ssl
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
 import meshlab
 from meshlab.live.target import Target
-from meshlab.provision.export.files import export_files
-from meshlab.provision.export.haproxy import HAPROXY_FILE, describe_proxy_gaps, export_haproxy_files
+from meshlab.provision.export.haproxy import (
+    HAPROXY_FILE,
+    LOCAL_HAPROXY_FILE,
+    describe_proxy_gaps,
+    export_haproxy_files,
+)
+from support import needs
 from support.chain_designs import EXPOSED, build_pair
 from support.clock import until
+from support.exports import export_files
 from support.real_proxy import find_haproxy
 
 PROXY = {"max-in-flight": 24, "retries": 1, "health-check": "2s"}
@@ -76,17 +84,20 @@ def test_haproxy_accepts_the_file_without_a_warning(tmp_path):
 
 
 class Replica(BaseHTTPRequestHandler):
-    """Its server's `mode` is an HTTP status, "closes" or "hangs"."""
+    """Its server's `mode` is an HTTP status, "closes", "hangs" or "busy". The last two answer no check."""
 
     def do_POST(self):
         self.server.calls.put(self.rfile.read(int(self.headers["Content-Length"])))
-        self.do_GET()
+        self._answer(200 if self.server.mode == "busy" else self.server.mode)
 
     def do_GET(self):
-        if self.server.mode == "hangs":
+        self._answer("hangs" if self.server.mode in ("hangs", "busy") else 200)
+
+    def _answer(self, mode):
+        if mode == "hangs":
             self.server.released.wait(WAIT_S)
-        elif self.server.mode != "closes":
-            self.send_response(self.server.mode)
+        elif mode != "closes":
+            self.send_response(mode)
             self.end_headers()
 
     def log_message(self, *_):
@@ -96,19 +107,29 @@ class Replica(BaseHTTPRequestHandler):
 class RunningProxy:
     """HAProxy with the exported file, in which only the addresses are replaced."""
 
-    def __init__(self, stack, folder, modes, **settings):
+    def __init__(self, stack, folder, modes, local="", **settings):
         cluster = build_pair().update("ethereum", expose=EXPOSED, **settings)
         text = render(cluster)
         self.calls, self.released = queue.Queue(), threading.Event()
         for address, mode in zip(list_values(cluster, "server"), modes, strict=True):
             text = text.replace(address, f"127.0.0.1:{self._start_replica(stack, mode)}")
         self.listeners = {
-            port: stack.enter_context(socket.create_server(("127.0.0.1", 0))) for port in (8545, 8405)
+            port: stack.enter_context(socket.create_server(("127.0.0.1", 0))) for port in (8545, 8405, 443)
         }
         for port, listener in self.listeners.items():
             text = text.replace(f"bind 127.0.0.1:{port}", f"bind fd@{listener.fileno()}")
+        text = text.replace("port 8405", f"port {self.listeners[8405].getsockname()[1]}")
         (folder / HAPROXY_FILE).write_text(text, encoding="utf-8")
-        command = [find_haproxy(), "-n", "100", "-f", folder / HAPROXY_FILE]
+        (folder / LOCAL_HAPROXY_FILE).write_text(local.replace(":443", f"fd@{self.listeners[443].fileno()}"))
+        command = [
+            find_haproxy(),
+            "-n",
+            "100",
+            "-f",
+            folder / HAPROXY_FILE,
+            "-f",
+            folder / LOCAL_HAPROXY_FILE,
+        ]
         descriptors = [listener.fileno() for listener in self.listeners.values()]
         stack.callback(stack.enter_context(subprocess.Popen(command, pass_fds=descriptors)).kill)
         stack.callback(self.released.set)
@@ -139,6 +160,10 @@ class RunningProxy:
     def read_metrics(self):
         return self._send(8405, "GET", "/metrics")[1]
 
+    def has_status(self, kind, server, state):
+        line = f'haproxy_server_{kind}{{proxy="ethereum",server="{server}",state="{state}"}} 1'
+        return line in self.read_metrics().splitlines()
+
 
 @pytest.fixture
 def start(tmp_path):
@@ -146,7 +171,35 @@ def start(tmp_path):
         yield lambda *modes, **settings: RunningProxy(stack, tmp_path, modes, **settings)
 
 
-@pytest.mark.parametrize("mode", ["refuses", "closes", 500, 503])
+def test_the_example_for_the_owners_additions_serves_a_chain_with_tls_and_a_login(
+    start, tmp_path, monkeypatch
+):
+    def post(**headers):
+        context = ssl.create_default_context(cafile=pem)
+        address = proxy.listeners[443].getsockname()
+        with closing(http.client.HTTPSConnection(*address, context=context, timeout=WAIT_S)) as connection:
+            connection.request("POST", "/", CALL, headers)
+            return connection.getresponse().status
+
+    openssl, pem = needs.find_program("openssl") or needs.skip("openssl"), tmp_path / "rpc.pem"
+    create = "req -x509 -newkey ed25519 -nodes -subj /CN=rpc -addext subjectAltName=IP:127.0.0.1 -keyout -"
+    pem.write_bytes(subprocess.check_output([openssl, *create.split()], stderr=subprocess.DEVNULL))
+    digest = subprocess.check_output([openssl, "passwd", "-5", "word"], text=True)
+    monkeypatch.setenv("CALLER_PASSWORD_HASH", digest.strip())
+    template = export_haproxy_files(build_pair().update("ethereum", proxy=PROXY).topology)[LOCAL_HAPROXY_FILE]
+    example = "".join(f"{line[2:]}\n" for line in template.splitlines()[1:])
+
+    proxy = start(200, 200, proxy={"retries": 0}, local=example.replace("/etc/haproxy/rpc.pem", str(pem)))
+    assert post() == 401
+    assert post(Authorization=f"Basic {base64.b64encode(b'NAME:word').decode()}") == 200
+
+
+def test_a_refused_connection_fails_no_request_even_without_retries(start):
+    proxy = start(200, "refuses", proxy={"health-check": "1h"})
+    assert [proxy.post() for _ in range(4)] == [200] * 4
+
+
+@pytest.mark.parametrize("mode", ["closes", 500, 503])
 @pytest.mark.parametrize(("retries", "successes"), [(0, 2), (1, 4)])
 def test_a_failed_post_is_retried_on_the_other_replica(start, mode, retries, successes):
     proxy = start(mode, 200, proxy={"retries": retries})
@@ -154,12 +207,12 @@ def test_a_failed_post_is_retried_on_the_other_replica(start, mode, retries, suc
 
 
 def test_a_timeout_is_not_retried(start):
-    proxy = start("hangs", 200, proxy={"retries": 1}, request_timeout="500ms")
+    proxy = start("hangs", 200, proxy={"retries": 1, "health-check": "1h"}, request_timeout="500ms")
     assert proxy.post() == 504
 
 
 def test_requests_beyond_the_limit_are_rejected_without_reaching_a_replica(start):
-    proxy = start("hangs", "hangs", proxy={"max-in-flight": 2})
+    proxy = start("hangs", "hangs", proxy={"max-in-flight": 2, "health-check": "1h"})
     with ThreadPoolExecutor(4) as pool:
         for _ in range(4):
             pool.submit(proxy.post)
@@ -169,11 +222,21 @@ def test_requests_beyond_the_limit_are_rejected_without_reaching_a_replica(start
     assert status == 503 and proxy.calls.empty()
 
 
-def test_health_checks_remove_a_replica_that_hangs_but_not_one_that_refuses_the_method(start):
-    proxy = start("hangs", 405, proxy={"health-check": "200ms"})
-    lines = [
-        f'haproxy_server_status{{proxy="ethereum",server="{server}",state="{state}"}} 1'
-        for server, state in (("worker-2", "DOWN"), ("worker-5", "UP"))
-    ]
-    until(lambda: set(lines) <= set(proxy.read_metrics().splitlines()), "only the hung replica to be down")
-    assert 'server="worker-5",state="L7OK"} 1' in proxy.read_metrics()
+@pytest.mark.parametrize(
+    ("mode", "settings"),
+    [("refuses", {"retries": 0}), ("hangs", {"health-check": "500ms"}), ("hangs", {"retries": 0})],
+    ids=str,
+)
+def test_health_checks_remove_a_closed_node_port_and_a_hung_replica(start, mode, settings):
+    proxy = start(mode, 200, proxy=settings)
+    until(lambda: proxy.has_status("status", "worker-2", "DOWN"), "the replica to be removed")
+    until(lambda: proxy.has_status("check_status", "worker-5", "L7OK"), "the other replica to pass")
+
+
+def test_a_replica_that_is_too_busy_for_the_check_stays_while_it_answers_callers(start):
+    proxy = start("busy", 200, proxy={"health-check": "4s"})
+
+    def passes_under_load():
+        return proxy.post() == 200 and proxy.has_status("check_status", "worker-2", "L7OK")
+
+    until(passes_under_load, "the busy replica to pass a check")

@@ -1,4 +1,4 @@
-"""Pausing, releasing and stopping a run with `meshlab hold`."""
+"""Pausing, releasing and stopping a run with `meshlab pause`."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def test_hold_without_open_run_is_an_error(target_file: str) -> None:
 
 
 def test_stopping_stuck_run_allows_another_plan(
-    fake_cloud: FakeCloud, target: Target, target_file: str, cluster: Topology, fake_runner: tuple[str, str]
+    fake_cloud: FakeCloud, target: Target, target_file: str, cluster: Topology, fake_runner: tuple[str, ...]
 ) -> None:
     def begin(plan: Plan) -> RunHandle:
         with Journal(Workspace.ensure(target, "hybrid").journal) as journal:

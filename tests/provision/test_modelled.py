@@ -5,23 +5,26 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable
 from functools import cache
+from itertools import pairwise
 from unittest.mock import Mock
 
 import pytest
 
 import meshlab
+from meshlab.base.single_flight import SingleFlightCache
 from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.model import Topology
-from meshlab.model.spec import data_file, parse
+from meshlab.model.spec import parse
 from meshlab.provision.modelled import target
 from meshlab.provision.modelled.change import predict_change
 from meshlab.provision.modelled.predicted_change import PredictedChange
 from meshlab.provision.run.change_summary import list_writes
 from meshlab.provision.run.restart_causes import find_restart_causes
-from meshlab.single_flight import SingleFlightCache
+from support.exports import with_versions
+from support.fixed_versions import read_with_fixed_versions
 from support.spec_edits import apply_edits, draw_edits
 
-HARDENED = data_file("hardened.yaml").read_text(encoding="utf-8")
+HARDENED = read_with_fixed_versions("hardened.yaml")
 MASTERS = [f"master-{number}" for number in range(1, 4)]
 WORKERS = [f"worker-{number}" for number in range(1, 7)]
 Preview = Callable[..., PredictedChange]
@@ -125,10 +128,13 @@ def test_impossible_change_is_refused(preview: Preview, name: str) -> None:
     assert preview(*REFUSED[name]).refusals
 
 
-def test_only_omni_refuses_a_change_to_a_shared_patch() -> None:
-    change = ("discovery: discovery}", "discovery: discovery, mtu: 1400}")
-    assert predict_change(parse_once(HARDENED), edit(HARDENED, change)).refusals
-    assert not predict_change(parse_once(DIRECT), edit(DIRECT, change)).refusals
+def test_a_shared_setting_changes_one_machine_at_a_time(preview: Preview) -> None:
+    predicted = preview(("discovery: discovery}", "discovery: discovery, mtu: 1400}"))
+    assert (predicted.refusals, predicted.reconfigured) == ((), [*MASTERS, *WORKERS])
+    [plan] = predicted.plans
+    for earlier, later in pairwise(predicted.reconfigured):
+        turn = next(step for step in plan if step.id.endswith(f"/{later}-config"))
+        assert f"kubernetes/workloads-after-{earlier}" in plan.ancestors(turn.id)
 
 
 def test_mode_cannot_change() -> None:
@@ -147,7 +153,7 @@ def test_a_replica_with_the_name_of_its_machine_restarts_without_a_reboot() -> N
 
 
 def test_only_replica_is_down_while_it_restarts() -> None:
-    upgraded = edit(HARDENED, *ONE_TRON, ("v4.8.2.2", "v4.8.3"))
+    upgraded = edit(HARDENED, *ONE_TRON, ("tronprotocol/", "mirror.lab/"))
     predicted = predict_change(edit(HARDENED, *ONE_TRON), upgraded)
     assert predicted.restarts == ["tron-0"] and len(predicted.outages) == 1 and not predicted.refusals
 
@@ -225,6 +231,13 @@ def test_talos_upgrade_reboots_every_machine(preview: Preview) -> None:
     assert summarize(preview(("talos: v1.14.7", "talos: v1.14.8"))) == expected
 
 
+def test_a_new_machine_and_an_upgrade_need_separate_changes() -> None:
+    base = meshlab.load(parse(HARDENED))
+    larger = with_versions(base.add_machine("worker-7", like="worker-2"), talos="v1.14.8")
+    [refusal] = predict_change(base.topology, larger.topology).refusals
+    assert "worker-7: not in the cluster yet" in refusal
+
+
 def test_an_extension_needs_an_upgrade_of_its_machine(preview: Preview) -> None:
     predicted = preview(("name: worker-5,", "name: worker-5, extensions: [siderolabs/iscsi-tools],"))
     assert summarize(predicted) == {"operations": ["--upgrade talos"], "reboots": ["worker-5"]}
@@ -289,6 +302,14 @@ def test_a_turn_of_a_rollout_is_drift_only_if_the_spec_is_unchanged(
 def test_seal_needs_its_migration(preview: Preview) -> None:
     expected = {"operations": ["--migrate-seal"], "restarts": ["vault-0", "vault-1", "vault-2"]}
     assert summarize(preview(("seal: awskms", "seal: shamir"))) == expected
+
+
+def test_the_shamir_seal_changes_nothing_where_only_the_workloads_were_deployed() -> None:
+    """meshlab cannot build a cluster whose Vault has this seal outside EC2, so it has deployed only the workloads."""
+    base = meshlab.load("hardened").update("vault-server", machines=["worker-1", "worker-2", "worker-3"])
+    corrected = predict_change(base.topology, base.update("vault-server", seal="shamir").topology)
+    assert (corrected.refusals, corrected.operations) == ((), ())
+    assert all(plan.empty for plan in corrected.plans)
 
 
 def test_omni_cannot_change_disk_encryption() -> None:

@@ -10,6 +10,8 @@ import pytest
 
 import meshlab
 from meshlab.api.live.cluster_status import ClusterStatus
+from meshlab.importers.snapshot import Snapshot
+from meshlab.importers.snapshot.records import kubernetes_record
 from meshlab.live import yaml_text
 from meshlab.live.target import Target
 from meshlab.model import InputError, LiveError
@@ -17,15 +19,13 @@ from meshlab.model.chains.replicas import list_replicas
 from meshlab.model.chains.settings import UnsupportedChainSettings
 from meshlab.model.firewall.rules import list_sources
 from meshlab.model.firewall.talos import read_allowed_traffic
-from meshlab.model.snapshot import Snapshot
-from meshlab.model.snapshot.records import kubernetes_record
 from meshlab.model.spec import dump, parse
-from meshlab.provision.export.files import export_files
 from meshlab.provision.manifests.chains import build_labels, build_stateful_set
 from meshlab.provision.modelled.change import predict_change
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems import monitoring
 from meshlab.provision.systems.talos import firewall
+from support.exports import export_files
 
 METRICS_PORTS = {"ethereum": {6060, 5054}, "tron": {9527}, "vault": {8202}}
 
@@ -106,11 +106,12 @@ def test_monitors_and_plain_files_give_a_replica_the_same_labels():
         assert list(services[target["targets"][0].partition(".")[0]]["selector"].values()) == [replica.pod]
 
 
-def test_without_monitoring_nothing_serves_metrics():
+def test_without_monitoring_no_port_is_open_for_metrics():
+    """A chain's client still serves them to its own readiness probe."""
     files = export_files(hardened(monitoring=None).topology, Target.live())
-    assert not [
-        name for name, text in files.items() if re.search("metrics|telemetry|prometheus/", name + text)
-    ]
+    pattern = r"metrics-\d|metrics[.-]addr\w*\W+0\.0\.0\.0|[pP]ort: (6060|5054|9527)|telemetry|^prometheus/"
+    assert not [name for name, text in files.items() if re.search(pattern, name + text)]
+    assert re.search(pattern, export_files(hardened().topology, Target.live())["kubernetes.yaml"])
 
 
 @pytest.mark.parametrize(("key", "option"), [("args", "-metrics.port"), ("consensus_args", "--metrics")])
@@ -185,6 +186,14 @@ def test_a_cluster_without_the_operator_gets_a_notice_instead_of_monitors(lack):
     steps = plan_steps(hardened().topology, **lack)
     assert {step.settings["manifest"]["kind"] for step in steps} == {"Service"}
     assert monitoring.describe_unapplied_monitors(steps, hardened().topology)
+
+
+def test_a_run_applies_what_an_export_has_for_the_operator():
+    exported = yaml_text.load_all(export()["prometheus/operator.yaml"])
+    applied = [step.settings["manifest"] for step in plan_steps(hardened().topology)]
+    names = {(item["kind"], item["metadata"]["name"]) for item in applied if item["kind"] != "Service"}
+    assert names == {(item["kind"], item["metadata"]["name"]) for item in exported}
+    assert ("PodMonitor", "meshlab-kubelet") in names
 
 
 def test_everything_that_was_applied_is_removed_with_the_key():

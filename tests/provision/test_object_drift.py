@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from contextlib import closing
 from copy import deepcopy
 
@@ -12,19 +13,40 @@ from typer.testing import CliRunner
 
 import meshlab
 from fakes.user_clients import make_node
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.live.clients import Clients
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError
 from meshlab.live.kubernetes_snapshot import reader_role
 from meshlab.live.target import Target
-from meshlab.provision.export.files import KUBERNETES_FILE, export_files
+from meshlab.provision.export.files import KUBERNETES_FILE
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.systems.kubernetes.objects import list_manifests, refer_to
-from meshlab.provision.systems.permissions import get_resource_name
 from meshlab.provision.workloads import plan_workloads
 from support.api_servers import ApiServerGroup
+from support.exports import accept_no_backups, export_files
 
 pytestmark = pytest.mark.long
 NEW_GETH = "ethereum/client-go:v1.17.13"
+NEW_TRON = "tronprotocol/java-tron:GreatVoyage-v99.0.0"
+RESOURCE_PATH = re.compile(
+    r"/(?:api|apis/(?P<group>[^/]+))/v\w+(?:/namespaces/[^/]+)?/(?P<plural>\w+)(?:/(?P<name>[^/]+))?"
+)
+QUICK_RESOURCES = ("configmaps", "statefulsets.apps", "pods")
+NIGHTLY_RESOURCES = [
+    pytest.param(resource, marks=pytest.mark.nightly)
+    for resource in (
+        "services",
+        "nodes",
+        "namespaces",
+        "persistentvolumes",
+        "persistentvolumeclaims",
+        "serviceaccounts",
+        "poddisruptionbudgets.policy",
+        "networkpolicies.networking.k8s.io",
+        "storageclasses.storage.k8s.io",
+        "roles.rbac.authorization.k8s.io",
+    )
+]
 
 
 def apply_like_flux(api, item):
@@ -81,6 +103,13 @@ class Lab:
     def export(self, cluster, apply):
         for item in yaml.safe_load_all(export_files(cluster.topology, self.offline)[KUBERNETES_FILE]):
             apply(self.api, item)
+
+    def add_nodes(self, cluster):
+        for machine in cluster.machines:
+            node = make_node(machine, cluster)
+            node["metadata"]["name"] = machine.name
+            node["metadata"].setdefault("labels", {})["kubernetes.io/hostname"] = machine.name
+            self.api.request("POST", "/api/v1/nodes", body=node)
 
     def drift(self, cluster):
         return cluster.bind(kubernetes=self.kubeconfig, state_dir=self.folder / "state").drift(timeout=120)
@@ -189,7 +218,10 @@ def test_lost_safeguards_added_fields_and_edited_pods_are_found(lab, cluster):
     )
 
 
-def test_workloads_that_another_state_deployed_have_no_drift(lab, cluster):
+@pytest.mark.parametrize("has_vault", [True, False])
+def test_workloads_that_another_state_deployed_have_no_drift(lab, cluster, has_vault):
+    cluster = cluster.update("tron", expose={"sources": ["192.0.2.0/24"], "type": "LoadBalancer"})
+    cluster = cluster if has_vault else cluster.remove("vault-server")
     for item in list_manifests(plan_workloads(cluster.topology, lab.offline, compare_live=False)):
         lab.api.apply(deepcopy(item))
     assert lab.compare(cluster) == {}
@@ -197,15 +229,58 @@ def test_workloads_that_another_state_deployed_have_no_drift(lab, cluster):
 
 def test_an_imported_spec_is_not_compared_with_objects_that_it_did_not_render(lab, cluster):
     lab.export(cluster, apply_like_flux)
-    for machine in cluster.machines:
-        node = make_node(machine, cluster)
-        node["metadata"]["name"] = machine.name
-        lab.api.request("POST", "/api/v1/nodes", body=node)
+    lab.add_nodes(cluster)
     imported = meshlab.connect(lab.kubeconfig)
     assert imported.workloads and imported.drift().differences == ()
 
 
-def test_the_printed_role_reads_every_object_and_a_denied_one_is_unchecked(lab, cluster, monkeypatch):
+@pytest.mark.parametrize(("specified", "running"), [("awskms", "shamir"), ("shamir", "awskms")])
+def test_another_seal_is_found_and_changes_no_placement(lab, cluster, specified, running):
+    lab.export(cluster.update("vault-server", seal=running), apply_like_flux)
+    report = lab.drift(cluster.update("vault-server", seal=specified))
+    assert ("vault-server", "seal", specified, running, "kubernetes") in report.differences
+    assert list_object_differences(report) == {"ConfigMap vault/vault-config", "StatefulSet vault/vault"}
+    assert not [item for item in report.differences if "ffinity" in item.actual or "Spread" in item.actual]
+
+
+def restrict(monkeypatch, is_allowed):
+    """Deny each request for which `is_allowed(verb, resource)` is false."""
+    request = KubernetesApi.request
+
+    def restricted(api, method, path, *arguments, **options):
+        if match := RESOURCE_PATH.fullmatch(path):
+            resource = ".".join(filter(None, (match["plural"], match["group"])))
+            verb = "get" if match["name"] else "list"
+            if not is_allowed(verb, resource):
+                raise KubernetesError(f"cannot {verb} {resource}", 403, "Forbidden")
+        return request(api, method, path, *arguments, **options)
+
+    monkeypatch.setattr(KubernetesApi, "request", restricted)
+
+
+def list_object_differences(report):
+    return {item.field for item in report.differences if item.source == "plan"}
+
+
+@pytest.fixture(scope="module")
+def moved(cluster):
+    """A spec that does not name its replicas, and whose Ethereum replicas are listed in another order."""
+    return cluster.update("ethereum", machines=["worker-5", "worker-2"], replica_names={})
+
+
+@pytest.mark.parametrize("resource", [*QUICK_RESOURCES, *NIGHTLY_RESOURCES])
+def test_a_denied_list_is_unchecked_and_invents_no_difference(lab, cluster, moved, monkeypatch, resource):
+    lab.export(cluster, apply_like_flux)
+    restrict(monkeypatch, lambda _, requested: requested != resource)
+    report = lab.drift(moved.update("tron", image=NEW_TRON))
+    changed = {"StatefulSet chains/tron-0", "StatefulSet chains/tron-1"}
+    unchecked = {item.field for item in report.unchecked if item.source == "plan"}
+    assert list_object_differences(report) == changed - unchecked
+    assert changed.isdisjoint(unchecked) or resource in ("statefulsets.apps", "pods")
+    assert unchecked or resource == "nodes"
+
+
+def test_the_printed_role_reads_every_object(lab, cluster, moved, monkeypatch):
     lab.export(cluster, apply_like_flux)
     allowed = {
         (verb, f"{resource}.{group}".rstrip("."))
@@ -214,22 +289,73 @@ def test_the_printed_role_reads_every_object_and_a_denied_one_is_unchecked(lab, 
         for group in rule["apiGroups"]
         for resource in rule["resources"]
     }
+    restrict(monkeypatch, lambda *request: request in allowed)
+    assert lab.compare(moved) == {}
 
-    def restrict(verb):
-        read = getattr(KubernetesApi, verb)
 
-        def restricted(api, api_version, kind, *arguments, **options):
-            if (verb, get_resource_name(kind, api_version.rpartition("/")[0])) not in allowed:
-                raise KubernetesError(f"cannot {verb} {kind}", 403, "Forbidden")
-            return read(api, api_version, kind, *arguments, **options)
+def test_only_workloads_opens_no_api_on_a_host_without_an_accepted_risk(lab, cluster):
+    lab.add_nodes(cluster)
+    design = cluster.remove("vault-server", "ethereum", "tron").to_dict()
 
-        monkeypatch.setattr(KubernetesApi, verb, restricted)
+    def plan(*risks):
+        accepted = [
+            *design.get("accepted-risks", ()),
+            *({"rule": rule, "reason": "filtered"} for rule in risks),
+        ]
+        edited = meshlab.load(design | {"accepted-risks": accepted})
+        return edited.bind(kubernetes=lab.kubeconfig, state_dir=lab.folder / "state").plan(only="workloads")
 
-    restrict("get")
-    restrict("list")
-    assert lab.compare(cluster) == {}
+    with pytest.raises(CannotPlan, match=r"solana would serve TCP 8899.*host-api-open"):
+        plan("no-backups")
+    assert not plan("no-backups", "host-api-open").empty
 
-    allowed.remove(("list", "statefulsets.apps"))
-    report = lab.drift(cluster.update("ethereum", image=NEW_GETH))
-    assert "StatefulSet chains/ethereum-0" in {item.field for item in report.unchecked}
-    assert not [item for item in report.differences if item.source == "plan"]
+
+def test_only_workloads_needs_a_stated_enforcement_or_an_accepted_risk(lab, cluster):
+    lab.add_nodes(cluster)
+    design = cluster.remove("vault-server", "ethereum", "solana").to_dict()
+
+    def plan(risks=(), **versions):
+        accepted = [{"rule": rule, "reason": "lab"} for rule in risks]
+        edited = meshlab.load(design | {"accepted-risks": accepted, "versions": versions})
+        return edited.bind(kubernetes=lab.kubeconfig, state_dir=lab.folder / "state").plan(only="workloads")
+
+    for versions in ({}, {"cni": "other"}):
+        with pytest.raises(CannotPlan, match=r"every port of tron.*pods-reach-all-pods"):
+            plan(**versions)
+    assert not plan(cni="calico").empty
+    assert not plan(["pods-reach-all-pods"]).empty
+
+
+def test_a_plan_waits_until_the_secret_has_each_login(lab, cluster):
+    lab.add_nodes(cluster)
+    design = cluster.remove("vault-server", "solana", "tron")
+    design = design.update("ethereum", consensus_args={"--checkpoint-sync-url": "${secret:checkpoint}"})
+    live = meshlab.load(accept_no_backups(design.topology)).bind(
+        kubernetes=lab.kubeconfig, state_dir=lab.folder / "state"
+    )
+    secret = refer_to("v1", "Secret", "logins", "chains")
+    first = live.plan(only="workloads")
+    first.apply(first.approval, until="kubernetes/chains-namespace", progress=False).abort()
+    actions = []
+    for key in ("other", "checkpoint"):
+        apply_like_flux(lab.api, secret | {"data": {key: "YQ=="}})
+        plan = plan_workloads(live.topology, live.binding.target, report_only=True)
+        actions.append(plan.actions["chains/ethereum-0-logins"])
+    assert actions == ["wait", "unchanged"]
+
+
+def test_with_state_unread_replicas_invent_no_difference(lab, cluster, moved, monkeypatch):
+    lab.add_nodes(cluster)
+    others = ("vault-server", "solana", "tron")
+    release = {"consensus_image": "sigp/lighthouse:v99.0.0"}
+    cluster, moved = (spec.remove(*others).update("ethereum", **release) for spec in (cluster, moved))
+    live = cluster.bind(kubernetes=lab.kubeconfig, state_dir=lab.folder / "state")
+    plan = live.plan(only="workloads")
+    plan.apply(plan.approval, until="kubernetes/ethereum-0-statefulset", progress=False).abort()
+    complete = lab.drift(moved)
+    assert "kubernetes/ethereum-0-statefulset" not in {item.component for item in complete.differences}
+
+    restrict(monkeypatch, lambda *request: request != ("list", "poddisruptionbudgets.policy"))
+    partial = lab.drift(moved)
+    assert set(partial.differences) <= set(complete.differences)
+    assert "kubernetes/ethereum-0-statefulset" in {item.component for item in partial.unchecked}

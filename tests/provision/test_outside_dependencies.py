@@ -12,7 +12,7 @@ import pytest
 from typer.testing import CliRunner
 
 import meshlab
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.live.outside_hosts import OutsideHost
 from meshlab.live.target import Target
 from meshlab.provision import bringup
@@ -143,14 +143,14 @@ def test_doctor_fails_only_for_an_archive_that_is_known_to_be_unusable(
     monkeypatch.setattr(checklist, "check_omni", lambda *_: ())
     monkeypatch.setattr(checklist, "_SPEC_CHECKS", {})
     server.check_fault = code
-    archive = {"url": with_secrets(server), "checksum": format_checksum(ARCHIVE)}
+    archive = {"url": f"{server.url}/hunter2.tgz", "checksum": format_checksum(ARCHIVE)}
     topology = meshlab.load("hardened").update("tron", initial_data=archive).topology
     report = bringup.doctor(topology, Target("live", tmp_path), "omni").to_dict()
     [row] = (row for row in report["checks"] if row["id"] == "outside.initial-data/tron")
     assert row["status"] == status and row["fix"] and "hunter2" not in json.dumps(report)
 
 
-def test_only_the_documented_files_hold_the_login_and_query_of_an_archive(tmp_path, server, monkeypatch):
+def test_only_the_spec_holds_the_login_and_query_of_an_archive(tmp_path, server, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(PlanRequest, "plan", partialmethod(PlanRequest.plan, compare_live=False))
     Target.for_loopback(tmp_path / "state", aws_endpoint=server.url).save(tmp_path / "t.json")
@@ -165,10 +165,9 @@ def test_only_the_documented_files_hold_the_login_and_query_of_an_archive(tmp_pa
         "export -o files",
     )
     results = [CliRunner().invoke(app, [*command.split(), "cluster.yaml"]) for command in commands]
-    assert [result.exit_code == 0 for result in results] == [True, True, False]
+    assert [result.exit_code == 0 for result in results] == [False, False, False]
     assert not [result for result in results if "hunter2" in f"{result.output}{result.exception}"]
-    assert f"127.0.0.1:{server.server_port}/archive/a.tgz" in results[0].output
     holders = {
         path.name for path in tmp_path.rglob("*.*") if path.is_file() and "hunter2" in path.read_text()
     }
-    assert holders == {"cluster.yaml", "plan.json"}
+    assert holders == {"cluster.yaml"}

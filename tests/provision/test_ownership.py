@@ -30,15 +30,15 @@ RELEASES = sorted((Path(__file__).parents[1] / "compat" / "data").glob("*/state.
 WITHOUT_NAMED_RESOURCES = {
     "writes only the secret store": """
         chains.new-jwt strongbox.adopt strongbox.authority strongbox.retire strongbox.talos-secrets
-        strongbox.talosconfig vault.shares vault.under-way""",
+        strongbox.backup-bucket strongbox.talosconfig vault.shares vault.under-way""",
     "selects only what this state created": "omni.forgotten omni.join-token omni.token-revoked verify.claims",
-    "acts on the owned Omni cluster": "omni.authority omni.kubeconfig omni.member omni.talosconfig",
+    "acts on the owned Omni cluster": "omni.authority omni.kubeconfig omni.member omni.talosconfig omni.worker",
     "acts on a machine that proves its membership by TLS": """
         kubernetes.version strongbox.followed talos.bootstrap talos.config talos.defragment talos.disarm talos.empty
         talos.empty-etcd talos.forfeit talos.image talos.install talos.kubeconfig talos.member talos.reboot
         talos.recover-etcd talos.rejoin talos.restart-kubelets talos.save-etcd talos.upgrade""",
     "acts on the nodes, pods or Services of the owned Kubernetes cluster": """
-        chains.end-pod kubernetes.drain kubernetes.load-balancers kubernetes.node kubernetes.proxy
+        chains.end-pod kubernetes.drain kubernetes.flannel kubernetes.load-balancers kubernetes.node kubernetes.proxy
         kubernetes.system-pods kubernetes.uncordon vault.replace-stopped vault.restart vault.start-anew vault.update""",
     "acts on a Vault server with a certificate from the stored CA": """
         vault.certificate vault.init vault.kept-unsealed vault.known vault.rekey vault.restore vault.revoke-root

@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 from fakes.fake_operations import FakeCloud, make_small_plan
 from fakes.user_clients import state  # noqa: F401
 from meshlab import Cluster
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
@@ -25,6 +25,7 @@ from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.session import open_context
 from support.addresses import network
+from support.exports import save_without_backups
 from support.provision.doctor_lab import DoctorLab, lab  # noqa: F401
 
 # ruff: noqa: F811
@@ -74,7 +75,8 @@ def test_python_previews_create_no_state(lab: DoctorLab, state: Path) -> None:
 
 @pytest.mark.parametrize("mode", ["direct", "omni"])
 def test_export_creates_no_state(state: Path, tmp_path: Path, mode: str) -> None:
-    result = CliRunner().invoke(app, ["export", "reference", "--mode", mode, "-o", str(tmp_path / "export")])
+    spec = save_without_backups("reference", tmp_path / "cluster.yaml")
+    result = CliRunner().invoke(app, ["export", str(spec), "--mode", mode, "-o", str(tmp_path / "export")])
     assert result.exit_code == 0
     assert not state.exists()
 

@@ -14,12 +14,12 @@ from meshlab.model import Topology
 from meshlab.model.components.settings import AcceptedRisk
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.export.files import export_files
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.plan.builder import CannotPlan, Mode
 from meshlab.review import review
 from meshlab.review.tested_versions import UNTESTED_RISK, check_untested_versions
+from support.exports import export_files
 
 NEWEST_KNOWN = {"talos": "v1.14.7", "kubernetes": "v1.37.4", "omni": "v1.15.2"}
 NEWER = [

@@ -25,10 +25,7 @@ def with_images(cluster: Topology, images: dict[str, str]) -> Topology:
 
 @pytest.fixture
 def current(cluster: Topology) -> Topology:
-    """The reference, with a row that gives Lighthouse a minimum for the next fork."""
-    row = {"chain": "ethereum", "network": "mainnet", "fork": "Amsterdam", "date": "2027-01-26"}
-    row |= {"client": "lighthouse", "minimum": "8.3.3"}
-    cluster = with_workload(cluster, "ethereum", consensus_image="sigp/lighthouse:v8.3.3")
+    """The reference, with a row that gives Agave a minimum for its next floor."""
     floor = {
         "chain": "solana",
         "network": "mainnet",
@@ -37,15 +34,14 @@ def current(cluster: Topology) -> Topology:
     }
     floor |= {"client": "agave", "minimum": "5.0.0"}
     cluster = with_workload(cluster, "solana", image="acme/agave:v5.0.0")
-    return replace(cluster, tables=replace(cluster.tables, forks=(tuple(row.items()), tuple(floor.items()))))
+    return replace(cluster, tables=replace(cluster.tables, forks=(tuple(floor.items()),)))
 
 
 def test_the_reference_lacks_only_the_releases_for_the_next_forks(
     cluster: Topology, current: Topology
 ) -> None:
     results = check_chain_clients(cluster)
-    open_releases = [result.id for result in results if result.status != "pass"]
-    assert open_releases == ["version.agave/solana", "version.lighthouse/ethereum"]
+    assert [result.id for result in results if result.status != "pass"] == ["version.agave/solana"]
     assert [result.status for result in check_chain_clients(current)] == ["pass"] * 4
 
 
@@ -65,9 +61,7 @@ def test_an_outdated_chain_client_warns(
     assert [result.id for result in results if result.status != "pass"] == [check]
 
 
-@pytest.mark.parametrize(
-    ("tag", "status"), [("v7.1.0", "fail"), ("v8.3.3", "unknown"), ("v99.0.0", "unknown")]
-)
+@pytest.mark.parametrize(("tag", "status"), [("v7.1.0", "fail"), ("v8.3.3", "unknown"), ("v99.0.0", "pass")])
 def test_only_a_missed_past_fork_blocks_a_first_bring_up(cluster: Topology, tag: str, status: str) -> None:
     results = check_chain_clients(
         with_workload(cluster, "ethereum", consensus_image=f"sigp/lighthouse:{tag}")
@@ -110,4 +104,8 @@ def test_doctor_checks_the_images_of_the_spec(cluster: Topology, tmp_path: Path)
     defaults = {
         image.partition(":")[0] for image in required if image.startswith(("ghcr.io", "registry.k8s.io"))
     }
-    assert defaults == {"ghcr.io/siderolabs/flannel", "registry.k8s.io/pause"}
+    assert defaults == {
+        "ghcr.io/siderolabs/flannel",
+        "registry.k8s.io/pause",
+        "registry.k8s.io/networking/kube-network-policies",
+    }

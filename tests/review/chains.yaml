@@ -11,7 +11,7 @@ chain-load-margin:
   sound: {workloads: {tron: {<<: *tron, requests-per-second: 800, max-requests-per-second: 1000}}}
 chain-proxy-limit:
   warning: {workloads: {tron: &proxied {<<: *tron, requests-per-second: 800, service-time: 10ms, proxy: {max-in-flight: 4}}}}
-  sound: {workloads: {tron: {<<: *proxied, proxy: {max-in-flight: 12}}}}
+  sound: {workloads: {tron: {<<: *proxied, proxy: {max-in-flight: 20}}}}
 chain-data-on-one-disk:
   info: {workloads: {solana: {role: solana, machines: [worker-1], storage: 2TB}}}
   sound:

@@ -11,8 +11,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.parsing import parse_yaml, strip_positions
 from meshlab.model import Topology
-from meshlab.model.parsing import parse_yaml, strip_positions
 from meshlab.model.spec import parse
 
 HERE = Path(__file__).parent

@@ -22,5 +22,5 @@ cilium-past-kubespan:
   info: {versions: {cni: cilium}}
   sound: {versions: {cni: cilium}, overlay: null, links: {uplink: {routed: true}}}
 pods-reach-all-pods:
-  info: &node {workloads: {tron: {role: tron, machines: [worker-1]}}}
-  sound: {<<: *node, versions: {cni: calico}}
+  info: {workloads: &node {tron: {role: tron, machines: [worker-1]}}, versions: {flannel-policies: false}}
+  sound: {workloads: *node}

@@ -2,7 +2,7 @@
 # The other examples in this directory are patches to it.
 meshlab: v1
 name: small
-versions: {talos: v1.14.1}
+versions: {talos: v1.14.9}
 networks: {pods: 10.244.0.0/16, services: 10.96.0.0/16, operators: [10.50.0.0/24], endpoint: "https://k8s.small.example:6443", pod-mtu: 1370}
 sites:
   - name: region

@@ -6,11 +6,11 @@ import pytest
 from typer.testing import CliRunner
 
 import meshlab
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.model import InputError
 from meshlab.model.spec import data_file, dump, parse
 
-TRADE_OFFS = {"mtu-pod-overlay", "shared-fate-vault-etcd"}
+TRADE_OFFS = {"shared-fate-vault-etcd"}
 
 
 def accept(entry):

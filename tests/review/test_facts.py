@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 import meshlab
+from meshlab.capacity.cost.price_notes import list_bill_notes
 from meshlab.live.target import Target
 from meshlab.model import InputError
 from meshlab.model.data_files import read_bundled_csv
@@ -21,7 +22,6 @@ from meshlab.model.tables.fork_readiness import assess_workloads
 from meshlab.model.tables.forks import load_forks
 from meshlab.model.tables.loading import load_prices
 from meshlab.model.tables.validation import parse_checked
-from meshlab.planning.cost.price_notes import list_bill_notes
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.doctor.versions import check_facts
 from meshlab.provision.notices import format_approval_notices
@@ -176,6 +176,11 @@ def test_the_manuals_example_replaces_a_row_of_each_kind(with_facts):
     cluster = with_facts(re.search(r"```text\n(.*?)```", manual, re.DOTALL)[1])
     assert load_prices(cluster)["m6i.2xlarge"].origin
     assert all("facts.csv" in fact.row["source"] for fact in list_facts(cluster) if fact.subject == "tron")
+
+
+def test_a_bad_cell_is_reported_under_the_header_that_the_file_has(with_facts):
+    with pytest.raises(InputError, match=r"facts\.csv:2.*`price`"):
+        load_prices(with_facts("item,price,unit,checked\ngp3,cheap,USD/GB-month,2026-12\n"))
 
 
 @pytest.mark.parametrize(

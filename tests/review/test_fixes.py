@@ -18,7 +18,7 @@ import meshlab
 from fakes.fake_operations import make_fast_target
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.systems.vault.steps import add_vault_steps
-from meshlab.review import RULES, review, rule_id
+from meshlab.review import RULES, review
 
 EXAMPLES = load_examples()
 FIXES = {
@@ -32,7 +32,7 @@ CASES = [
 
 
 def test_every_rule_has_a_tested_fix() -> None:
-    assert {rule for rule, fixes in FIXES.items() if fixes} == set(map(rule_id, RULES))
+    assert {rule for rule, fixes in FIXES.items() if fixes} == {rule.id for rule in RULES}
     # A warning or an error that no spec can remove would fail every review.
     assert all("info" in EXAMPLES[rule] for rule, fixes in FIXES.items() if isinstance(fixes, str))
 

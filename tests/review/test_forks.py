@@ -10,8 +10,8 @@ import pytest
 import yaml
 
 import meshlab
+from meshlab.base.errors import InputError
 from meshlab.live.target import Target
-from meshlab.model.errors import InputError
 from meshlab.model.tables.fork_readiness import assess_workloads
 from meshlab.model.tables.forks import load_forks
 from meshlab.provision.bringup import plan_bringup
@@ -24,6 +24,15 @@ from meshlab.review.versions import (
 )
 
 REFERENCE = meshlab.reference()
+# The tables of a day on which the fork had its date, but no release of Lighthouse had the fork.
+UNRELEASED = REFERENCE.update(
+    REFERENCE.name,
+    forks=[
+        {"chain": "ethereum", "network": "mainnet", "fork": "Amsterdam", "date": "2027-01-26 14:40:23"}
+        | {"client": "lighthouse", "minimum": ">8.3.3"}
+    ],
+    facts=[{"what": "latest", "needs": "lighthouse", "lowest": "8.3.3", "checked": "2026-11-30"}],
+)
 HEADER = "chain,network,fork,date,client,minimum\n"
 GETH, LIGHTHOUSE = "ethereum/client-go:", "sigp/lighthouse:"
 
@@ -85,7 +94,7 @@ def find_too_old(topology, image):
 def test_severity_follows_the_network_and_the_date(set_day, network, image, day, severities):
     set_day(day)
     field = "image" if image.startswith(GETH) else "consensus_image"
-    findings = find_too_old(edit(chain_network=network, **{field: image}), image)
+    findings = find_too_old(edit(cluster=UNRELEASED, chain_network=network, **{field: image}), image)
     assert [finding.severity for finding in findings] == severities
 
 
@@ -106,7 +115,8 @@ def test_severity_follows_the_network_and_the_date(set_day, network, image, day,
         ("mirror.lab:5000/geth", "unknown"),
         ("ethereum/client-go@sha256:" + "1" * 64, "unknown"),
         ("acme/our-node:v9.0.0", "unknown"),
-        ("hyperledger/besu:26.11.3", "unknown"),
+        ("hyperledger/besu:26.12.0", "lacks"),
+        ("nethermind/nethermind:2.3.0", "unknown"),
     ],
 )
 def test_only_a_known_name_and_version_can_be_ready(set_day, image, verdict):
@@ -120,8 +130,7 @@ def test_only_a_known_name_and_version_can_be_ready(set_day, image, verdict):
     ("name", "network"), [("tron", "nile"), ("solana", "testnet"), ("solana", "devnet"), ("tron", "private")]
 )
 def test_network_without_rows_is_unknown(name, network):
-    image = REFERENCE[name].image.replace("VERSION", "v4.4.0")
-    assert assess(edit(name, chain_network=network, image=image), name).verdict == "unknown"
+    assert assess(edit(name, chain_network=network), name).verdict == "unknown"
 
 
 @pytest.mark.parametrize(("tag", "verdict"), [("v4.2.2", "lacks"), ("v4.4.0", "unknown")])
@@ -136,7 +145,8 @@ def test_default_consensus_client_counts_unless_the_workload_was_imported():
 
 
 def test_release_after_the_last_known_one_is_unknown():
-    assert assess(edit(consensus_image=LIGHTHOUSE + "v8.3.4"), key="consensus-image").verdict == "unknown"
+    topology = edit(cluster=UNRELEASED, consensus_image=LIGHTHOUSE + "v8.3.4")
+    assert assess(topology, key="consensus-image").verdict == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -150,12 +160,12 @@ def test_release_after_the_last_known_one_is_unknown():
 )
 def test_unknown_release_is_a_warning_near_or_after_a_fork(set_day, image, day, severity):
     set_day(day)
-    findings = check_chain_forks_unknown(edit(consensus_image=image))
+    findings = check_chain_forks_unknown(edit(cluster=UNRELEASED, consensus_image=image))
     assert [finding.severity for finding in findings if image in finding.evidence] == [severity]
 
 
 def test_advised_row_confirms_a_release():
-    cluster = REFERENCE.update("ethereum", consensus_image=LIGHTHOUSE + "v8.3.4")
+    cluster = UNRELEASED.update("ethereum", consensus_image=LIGHTHOUSE + "v8.3.4")
     (finding,) = (item for item in check_chain_forks_unknown(cluster.topology) if "8.3.4" in item.evidence)
     row = yaml.safe_load(finding.fix[finding.fix.index("{") :])
     confirmed = cluster.update(cluster.name, forks=[row])
@@ -165,9 +175,9 @@ def test_advised_row_confirms_a_release():
 @pytest.mark.parametrize(
     ("network", "tag", "verdict"),
     [
-        ("", "v2.10.1", "lacks"),
-        ("hoodi", "v2.9.0", "lacks"),
-        ("hoodi", "v2.10.1", "unknown"),
+        ("", "v2.12.1", "lacks"),
+        ("hoodi", "v2.11.0", "lacks"),
+        ("hoodi", "v2.12.0", "ready"),
         ("sepolia", "v2.5.1", "lacks"),
         ("sepolia", "v2.7.0", "ready"),
     ],
@@ -181,7 +191,7 @@ def test_release_from_before_the_date_was_set_lacks_the_fork(network, tag, verdi
 )
 def test_a_plan_repeats_the_warning_even_without_changes(set_day, day, severities):
     set_day(day)
-    topology = edit(consensus_image=LIGHTHOUSE + "v8.3.3")
+    topology = edit(cluster=UNRELEASED, consensus_image=LIGHTHOUSE + "v8.3.3")
     plan = plan_bringup(topology, Target.live(), fresh=True, compare_live=False)
     unchanged = replace(plan, actions={step.id: Action.UNCHANGED for step in plan})
 
@@ -192,7 +202,7 @@ def test_a_plan_repeats_the_warning_even_without_changes(set_day, day, severitie
     assert list_severities(plan, topology) == list_severities(unchanged, topology) == severities
     assert not list_severities(replace(plan, purpose="destroy"), topology)
     # A plan for an open release keeps the running image, so it has the same warning.
-    assert list_severities(plan, REFERENCE.topology) == severities
+    assert list_severities(plan, edit(consensus_image=LIGHTHOUSE + "VERSION")) == (severities or ["warning"])
 
 
 @pytest.mark.parametrize(
@@ -218,12 +228,12 @@ def test_unpublished_image_is_not_advised():
     assert "anzaxyz" not in finding.fix
 
 
-def test_row_supplies_an_unknown_minimum_under_another_name(with_rows):
-    cluster = with_rows("ethereum,mainnet,Gloas,2027-01-26,lighthouse,8.10.0\n")
+def test_row_supplies_a_minimum_under_another_name(with_rows):
+    cluster = with_rows("ethereum,mainnet,Gloas,2027-01-26,lighthouse,99.10.0\n")
     (finding,) = find_too_old(edit(cluster=cluster, consensus_image=LIGHTHOUSE + "v8.3.3"), "lighthouse")
     assert finding.severity == "warning"
-    assert LIGHTHOUSE + "v8.10.0" in finding.fix
-    fixed = edit(cluster=cluster, consensus_image=LIGHTHOUSE + "v8.10.0")
+    assert LIGHTHOUSE + "v99.10.0" in finding.fix
+    fixed = edit(cluster=cluster, consensus_image=LIGHTHOUSE + "v99.10.0")
     assert assess(fixed, key="consensus-image").verdict == "ready"
 
 

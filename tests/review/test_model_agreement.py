@@ -9,11 +9,11 @@ from itertools import combinations
 import pytest
 
 import meshlab
-from meshlab.availability import availability
 from meshlab.model import Distribution, State, Topology
 from meshlab.model import components as c
 from meshlab.review import review
-from meshlab.simulate import compute_steady_state
+from meshlab.simulate.availability import availability
+from meshlab.simulate.run.steady_state import compute_steady_state
 from support.workload_clusters import YEARLY
 
 WAN = "us-east-1--dc-1"

@@ -6,7 +6,6 @@ import json
 import re
 from dataclasses import replace
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
 import pytest
@@ -15,7 +14,7 @@ from examples import design, load_examples
 from meshlab.importers import import_design
 from meshlab.model import Discovery, Distribution, Firewall, FirewallRule, Link, Machine, Topology
 from meshlab.model.spec import reference
-from meshlab.review import RULES, Finding, review, rule_id, table
+from meshlab.review import RULES, Finding, review
 from meshlab.review.quorum import check_even_voters
 
 REFERENCE_RULES = (
@@ -31,7 +30,7 @@ REFERENCE_RULES = (
     "wireguard-port-closed",
     "mtu-pod-overlay",
 )
-BY_ID = {rule_id(rule): rule for rule in RULES}
+BY_ID = {rule.id: rule for rule in RULES}
 EXAMPLES = load_examples()
 DIAGRAM_PATH = Path(__file__).parents[1] / "data" / "design.md"
 CLUSTER = reference()
@@ -67,8 +66,8 @@ def test_every_rule_has_examples_and_a_source() -> None:
     assert set(EXAMPLES) == set(BY_ID)
     for rule in RULES:
         assert rule.__doc__
-        assert rule.SOURCES
-        assert all(source.startswith("https://") for source in rule.SOURCES), rule_id(rule)
+        assert rule.sources
+        assert all(source.startswith("https://") for source in rule.sources), rule.id
 
 
 @pytest.mark.parametrize("rule", sorted(BY_ID))
@@ -250,24 +249,10 @@ def test_nlb_preserves_client_ip_by_default() -> None:
     assert not check_hairpin("haproxy")
 
 
-def test_decorated_rule_offers_the_module_interface() -> None:
+def test_a_rule_can_be_called_as_its_function() -> None:
     topology = design(EXAMPLES["even-voters"]["warning"])
 
     (finding,) = check_even_voters.check(topology)
 
     assert list(check_even_voters(topology)) == [finding]
-    assert check_even_voters.sources == check_even_voters.SOURCES
     assert check_even_voters.__name__ == "check_even_voters"
-
-
-@pytest.mark.parametrize("function_name", ["check", "look"])
-def test_rule_written_as_a_module_runs(monkeypatch: pytest.MonkeyPatch, function_name: str) -> None:
-    finding = Finding("one-switch", "warning", ("master-1",), "message", "reason", "evidence", "fix")
-    module: Any = ModuleType("custom_rules.one_switch")
-    module.SOURCES = ("https://example.org/switches",)
-    module.check = lambda topology: iter([])  # must not hide `look`
-    setattr(module, function_name, lambda topology: iter([finding]))
-    monkeypatch.setattr(table, "RULES", (*RULES, module))
-
-    assert rule_id(module) == "one-switch"
-    assert finding in review(CLUSTER)

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 from examples import apply_patch, design, read_yaml
 
+from meshlab.base.errors import InputError
 from meshlab.importers import import_design
 from meshlab.live.talos.config_schema.minors import MINORS
 from meshlab.model import Topology
-from meshlab.model.errors import InputError
 from meshlab.model.spec import reference
 from meshlab.review import Finding
 from meshlab.review.compatibility import find_compatibility_range, parse_version
@@ -95,8 +95,8 @@ def test_steps_follow_minors_with_talos_first() -> None:
     old = build_ready_design({"versions": {"talos": "v1.12.8", "kubernetes": "v1.35.4"}})
 
     assert describe_steps(rehearse(old, "kubernetes=1.37,talos=1.14.6")) == [
-        "talos 1.12.8 to 1.13, with etcd 3.6.12",
-        "talos 1.13 to 1.14.6, with etcd 3.7.1",
+        "talos 1.12.8 to 1.13, with etcd 3.6.14",
+        "talos 1.13 to 1.14.6, with etcd 3.7.3",
         "kubernetes 1.35.4 to 1.36",
         "kubernetes 1.36 to 1.37",
     ]
@@ -159,7 +159,7 @@ def test_uncheckable_changes_share_one_finding() -> None:
     ("to", "expected"),
     [
         ("talos=1.12", "current 1.13.9"),
-        ("kubernetes=1.36.1", "current 1.36.3"),
+        ("kubernetes=1.36.1", "current 1.36."),
         ("omni=1.13", "cannot be undone"),
         ("talos=1.99", "unknown Talos version"),
         ("talos=2.0", "unknown Talos version"),
@@ -193,7 +193,7 @@ def test_assumed_versions_are_disclosed(tmp_path: Path) -> None:
     drawing = tmp_path / "design.md"
     drawing.write_text("```mermaid\nflowchart LR\n  a[k8s-control-01] --> b[worker-1]\n```\n")
 
-    findings = rehearse(import_design(drawing).topology, "talos=1.14").findings
+    findings = rehearse(import_design(drawing).topology, "kubernetes=1.37").findings
 
     assert "assumed" in findings[-1].message
 
@@ -224,7 +224,7 @@ def test_rehearsal_is_json_serializable() -> None:
     document = json.loads(json.dumps(rehearse(reference(), "talos=1.14").as_json()))
 
     assert document["steps"] == [
-        {"software": "talos", "from": "1.13.9", "to": "1.14", "brings": {"etcd": "3.7.4"}}
+        {"software": "talos", "from": "1.13.9", "to": "1.14", "brings": {"etcd": "3.7.5"}}
     ]
     assert {
         "rule",

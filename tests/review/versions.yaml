@@ -12,10 +12,16 @@ etcd-too-old:
 omni-asks-through-masters:
   warning: {versions: {omni: v1.6.6}, orchestrator: {hosted: self}}
   sound: {versions: {omni: v1.7.3}, orchestrator: {hosted: self}}
+talos-lacks-security-fixes:
+  warning: {versions: {talos: v1.14.7}}
+  sound: {versions: {talos: v1.14.8}}
+firewall-blocks-omni-tunnel:
+  warning: {versions: {talos: v1.13.9}, orchestrator: {hosted: self}}
+  sound: {versions: {talos: v1.14.8}, orchestrator: {hosted: self}}
 raft-without-pre-vote:
   warning: {raft-groups: {etcd: {prevote: false}}}
 chain-client-too-old:
-  error: {workloads: {ethereum: {role: ethereum, machines: [worker-1], image: "ethereum/client-go:v1.15.11", consensus-image: "sigp/lighthouse:v8.3.3"}}}
+  error: {workloads: {ethereum: {role: ethereum, machines: [worker-1], image: "ethereum/client-go:v1.15.11"}}}
   sound: {workloads: {ethereum: {role: ethereum, machines: [worker-1], image: "ethereum/client-go:v1.17"}}}
 chain-forks-unknown:
   warning: {workloads: {ethereum: {role: ethereum, machines: [worker-1], image: "ethereum/client-go:latest"}}}

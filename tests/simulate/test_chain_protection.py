@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 import meshlab
-from meshlab.availability.trees.chain_recovery import extend_repairs
+from meshlab.simulate.availability.trees.chain_recovery import extend_repairs
 
 CHAINS = ["solana", "ethereum", "tron"]
 LOST_LINK = {

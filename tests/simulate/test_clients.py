@@ -10,14 +10,17 @@ import pytest
 
 from meshlab.model import State, Topology
 from meshlab.model.spec import data_file, reference
-from meshlab.parameters import Parameters
-from meshlab.simulate import Fault, Prediction, Scenario, load_scenario, simulate
 from meshlab.simulate.layers.clients import (
     ClientOutage,
     _find_next_write_time,
     get_client_intervals,
     outages_to_series,
 )
+from meshlab.simulate.parameters import Parameters
+from meshlab.simulate.run.prediction import Prediction
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.file import load_scenario
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 
 @cache

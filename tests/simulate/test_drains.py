@@ -10,7 +10,7 @@ import pytest
 from meshlab.model import State
 from meshlab.model.constraints import DisruptionBudget, PodAffinity, Webhook
 from meshlab.model.spec import reference
-from meshlab.simulate import Fault
+from meshlab.simulate.scenario.scenario import Fault
 from support.maintenance import ATTACH_S, BOOT_S, DETACH_S, list_outages, run_once
 from support.workload_clusters import make_app, make_rack
 

@@ -17,8 +17,9 @@ from meshlab.model.network.heartbeats import (
     get_raft_heartbeat,
 )
 from meshlab.model.omissions import list_omissions
-from meshlab.simulate import Fault, Scenario, simulate
 from meshlab.simulate.layers.underlay import build_underlay
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 from meshlab.simulate.streams import RandomStreams
 
 CLUSTER = meshlab.reference()

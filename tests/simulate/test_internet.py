@@ -11,9 +11,9 @@ import meshlab
 from meshlab.model import InputError, State
 from meshlab.model.omissions import list_omissions
 from meshlab.model.spec import dump, parse
-from meshlab.parameters import Parameters
 from meshlab.review import review
-from meshlab.simulate import compute_steady_state
+from meshlab.simulate.parameters import Parameters
+from meshlab.simulate.run.steady_state import compute_steady_state
 from meshlab.simulate.scenario.bundled import inapplicable_scenarios
 
 WAN = "us-east-1--dc-1"

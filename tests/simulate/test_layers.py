@@ -9,12 +9,10 @@ from functools import cache
 import numpy as np
 import pytest
 
+from meshlab.base.distribution import Distribution
 from meshlab.model import Machine, Reliability, State, Topology
 from meshlab.model.components import Firewall, Link, Overlay, Service, Site
-from meshlab.model.distribution import Distribution
 from meshlab.model.spec import reference as read_reference
-from meshlab.parameters import Parameters
-from meshlab.simulate import Fault, Scenario, compute_steady_state, simulate
 from meshlab.simulate.layers.chains import compute_catch_up_time, count_blocks
 from meshlab.simulate.layers.faults import apply_faults
 from meshlab.simulate.layers.nodes import simulate_node_lifecycle
@@ -22,6 +20,10 @@ from meshlab.simulate.layers.overlay import OverlayHistory, build_overlay
 from meshlab.simulate.layers.peers import build_peer_state_track, classify_peer
 from meshlab.simulate.layers.processes import compute_container_restart
 from meshlab.simulate.layers.underlay import build_underlay
+from meshlab.simulate.parameters import Parameters
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.run.steady_state import compute_steady_state
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 from meshlab.simulate.streams import RandomStreams
 from meshlab.simulate.tracks import Track
 

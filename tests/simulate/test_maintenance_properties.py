@@ -9,8 +9,9 @@ import pytest
 
 from meshlab.model import State, Topology
 from meshlab.model.constraints import DisruptionBudget, PodAffinity, Webhook
-from meshlab.simulate import Fault, Scenario, compute_steady_state, simulate
-from meshlab.simulate.run.run import iter_replicate_layers
+from meshlab.simulate.run.run import iter_replicate_layers, simulate
+from meshlab.simulate.run.steady_state import compute_steady_state
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 from support.workload_clusters import VOTERS, make_app, make_rack
 
 WORKERS = ("w0", "w1", "w2", "w3")

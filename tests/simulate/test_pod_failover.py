@@ -6,17 +6,18 @@ from dataclasses import replace
 
 import pytest
 
+import meshlab
 from meshlab.api.analysis.availability import Availability
 from meshlab.api.analysis.failures import SteadyState
 from meshlab.api.analysis.simulation import Simulation
-from meshlab.availability import availability, tolerance
 from meshlab.model import InputError, State, Topology
 from meshlab.model.components import LoadBalancer, RaftGroup, Workload
 from meshlab.model.failover import failover_assumptions
 from meshlab.model.spec import reference
-from meshlab.planning.advise.workloads import advise_workloads
-from meshlab.simulate import Fault, Scenario, compute_steady_state, simulate
-from meshlab.simulate.run.steady_state import compute_workload_states
+from meshlab.simulate.availability import availability, tolerance
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.run.steady_state import compute_steady_state, compute_workload_states
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 from meshlab.simulate.scenario.selectors import select
 from meshlab.views.panels.failures import FailurePanel
 from meshlab.views.plots.timeline import select_default_lanes
@@ -63,9 +64,9 @@ def test_a_pod_that_cannot_move_waits_for_its_node(fields: dict, expected: str) 
     topology = make_rack(make_app("db", "w0", **fields))
     outlook = run(topology, NODE_FAILURE)["db"]
     assert outlook.p05 > 2000 and outlook.truncated == (expected == "no-controller")
-    assert [(advice.cause, advice.unavailable) for advice in advise_workloads(topology, ["w0"])] == [
-        (expected, ("db",))
-    ]
+    assert [
+        (advice.cause, advice.unavailable) for advice in meshlab.load(topology).advise("w0").workloads
+    ] == [(expected, ("db",))]
     assert "w0" in availability(topology)["db"].single_points_of_failure
 
 

@@ -6,14 +6,17 @@ import itertools
 from functools import cache
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshlab.model import InputError, Timeline, Topology
 from meshlab.model.components import Discovery, Orchestrator, Overlay
 from meshlab.model.spec import reference
-from meshlab.simulate import Fault, Scenario, simulate
+from meshlab.simulate.run.run import simulate
 from meshlab.simulate.scenario.kinds.table import KINDS
+from meshlab.simulate.scenario.scenario import Fault, Scenario
+from support.chain_designs import build_pair
 
 HORIZON = 4000.0
 MACHINES = ("master-1", "master-2", "master-3", "worker-1", "worker-2")
@@ -109,6 +112,20 @@ def assert_contiguous(timeline: Timeline) -> None:
             assert before.end == after.start, component
             assert before.state is not after.state
             assert after.cause, f"{component} at {after.start}"
+
+
+@pytest.mark.parametrize(
+    ("fault", "cause"),
+    [
+        (Fault.slow("ethereum", 0, 1, 1), "ethereum serves its requests as usual again"),
+        (Fault.errors("ethereum", 10, 0.5, 10), "ethereum serves its requests as usual again"),
+        (Fault.restart("ethereum", 10, "worker-2"), "ethereum has caught up and is healthy"),
+        (Fault.restart("ethereum", 10, "worker-5"), "ethereum has caught up and is healthy"),
+    ],
+)
+def test_recovery_of_a_service_has_its_own_cause(fault: Fault, cause: str) -> None:
+    [timeline] = simulate(build_pair().topology, Scenario("any", HORIZON, (fault,)), replicates=1).timelines
+    assert timeline.get_intervals("ethereum")[-1].cause == cause
 
 
 @settings(max_examples=120, deadline=None)

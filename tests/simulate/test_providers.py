@@ -11,8 +11,9 @@ import meshlab
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.omissions import list_omissions
 from meshlab.model.topology import UnknownComponent
-from meshlab.simulate import Fault, Scenario, simulate
+from meshlab.simulate.run.run import simulate
 from meshlab.simulate.run.steady_state import compute_workload_states
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 from support.workload_clusters import make_app, make_rack
 
 HARDENED = meshlab.load("hardened")

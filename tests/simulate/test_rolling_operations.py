@@ -11,11 +11,13 @@ from typer.testing import CliRunner
 
 import meshlab
 from meshlab.api.analysis.simulation import Simulation
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.model import InputError, Topology
 from meshlab.model.constraints import DisruptionBudget
 from meshlab.model.spec import dump, reference
-from meshlab.simulate import Fault, Scenario, load_scenario, simulate
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.file import load_scenario
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 from support.maintenance import BOOT_S, INSTALL_S, build_fixed_parameters, list_outages, run_once
 from support.workload_clusters import make_app, make_rack
 
@@ -175,4 +177,4 @@ def test_the_command_prints_where_an_upgrade_blocks(tmp_path: Path) -> None:
 def test_rebooting_every_worker_at_once_is_an_outage(parallel: int, is_outage: bool) -> None:
     result = build_simulation(make_rack(), Fault.rolling_reboot(*WORKERS, at=100, parallel=parallel))
     assert result.worker_outage.endswith(" 1 min") == is_outage
-    assert ("no downtime" in result.title) != is_outage
+    assert ("every worker is down" in result.title) == is_outage

@@ -11,10 +11,9 @@ import numpy as np
 import pytest
 
 import meshlab
+from meshlab.base.distribution import Distribution
 from meshlab.model import State, Timeline, Topology
-from meshlab.model.distribution import Distribution
 from meshlab.model.health.serving import mesh_available, workers_by_site
-from meshlab.simulate import Fault, Scenario, simulate
 from meshlab.simulate.layers import objectives
 from meshlab.simulate.layers.faults import apply_faults, apply_reboot
 from meshlab.simulate.layers.infrastructure import Infrastructure
@@ -22,7 +21,8 @@ from meshlab.simulate.layers.maintenance.evictions import EvictionApi
 from meshlab.simulate.layers.overlay import OverlayHistory, build_overlay
 from meshlab.simulate.layers.underlay import Underlay
 from meshlab.simulate.raft.timed.timed_group import TimedGroup
-from meshlab.simulate.run.run import iter_replicate_layers
+from meshlab.simulate.run.run import iter_replicate_layers, simulate
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 from meshlab.simulate.streams import RandomStreams
 from meshlab.simulate.tracks import collect_change_times
 

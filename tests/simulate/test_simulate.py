@@ -18,7 +18,10 @@ from numpy.random import Generator, Philox
 
 from meshlab.model import SERVICES, InputError, Link, State, Topology
 from meshlab.model.spec import data_file, reference
-from meshlab.simulate import Fault, Scenario, compute_steady_state, load_scenario, simulate
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.run.steady_state import compute_steady_state
+from meshlab.simulate.scenario.file import load_scenario
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 from meshlab.simulate.streams import RandomStreams
 from support.clock import WAIT_TIMEOUT_S
 
@@ -124,7 +127,8 @@ def test_ctrl_c_stops_all_workers(tmp_path: object) -> None:
     code = """
 import sys
 from meshlab.model.spec import data_file, reference
-from meshlab.simulate import load_scenario, simulate
+from meshlab.simulate.scenario.file import load_scenario
+from meshlab.simulate.run.run import simulate
 if __name__ == "__main__":
     cluster = reference()
     scenario = load_scenario(data_file("scenarios/rolling-reboot-masters.yaml"), cluster)

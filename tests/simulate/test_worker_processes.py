@@ -18,7 +18,7 @@ from support.clock import WAIT_TIMEOUT_S, until
 from support.processes import find_descendants
 
 COMMAND = (
-    sys.executable, "-m", "meshlab.cli", "simulate", str(data_file("reference.yaml")),
+    sys.executable, "-m", "meshlab.commands.cli", "simulate", str(data_file("reference.yaml")),
     "--scenario", str(data_file("scenarios/rolling-reboot-masters.yaml")), "--workers", "2",
 )  # fmt: skip
 
@@ -76,7 +76,8 @@ def test_interrupt_on_another_thread_is_deferred() -> None:
 def test_progress_is_complete_for_any_worker_count(tmp_path: Path) -> None:
     code = """
 from meshlab.model.spec import data_file, reference
-from meshlab.simulate import load_scenario, simulate
+from meshlab.simulate.scenario.file import load_scenario
+from meshlab.simulate.run.run import simulate
 if __name__ == "__main__":
     cluster = reference()
     night = load_scenario(data_file("scenarios/lose-master.yaml"), cluster)

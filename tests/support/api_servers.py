@@ -16,8 +16,8 @@ from meshlab.live.kubernetes import KubernetesApi, Timeouts, connect
 from meshlab.live.secret import Secret
 from support.clock import WAIT_TIMEOUT_S
 
-LONG_TIMEOUTS = Timeouts(connect_s=WAIT_TIMEOUT_S, answer_s=WAIT_TIMEOUT_S, watch_silence_s=20.0)
-SHORT_TIMEOUTS = Timeouts(connect_s=1.0, answer_s=3.0, watch_silence_s=20.0)
+LONG_TIMEOUTS = Timeouts(connect_s=WAIT_TIMEOUT_S, answer_s=WAIT_TIMEOUT_S)
+SHORT_TIMEOUTS = Timeouts(connect_s=1.0, answer_s=3.0)
 """Use only where a timeout is expected. On a busy machine, even a healthy server can exceed these."""
 
 

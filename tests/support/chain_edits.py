@@ -46,15 +46,19 @@ class Watcher:
     """Follows every change of the chain's pods and Services, and marks the data of each replica with a file.
 
     `history` has, after each change, the machines whose Ready pod each Service selects.
+
+    With `reconnects`, the API server may restart. Until it is back, `error` is set and changes are missed.
     """
 
-    def __init__(self, kubeconfig, state, role="tron"):
+    def __init__(self, kubeconfig, state, role="tron", *, reconnects=False):
         self.role, self.selector = role, f"app.kubernetes.io/name={role}"
         self.api = client.CoreV1Api(config.new_client_from_config(str(kubeconfig)))
         self.state = state
         self.ready = {}
         self.history = []
-        self.error = None
+        self._reconnects = reconnects
+        self._errors = {}
+        self._closed = threading.Event()
         self._pods, self._services, self._marks = {}, {}, {}
         self._lock = threading.Lock()
         self._watches = []
@@ -64,20 +68,31 @@ class Watcher:
         ):
             threading.Thread(target=self._follow, args=(list_objects, objects), daemon=True).start()
 
+    @property
+    def error(self):
+        """Why a watch is not running, or None."""
+        return next(iter(self._errors.copy().values()), None)
+
     def _follow(self, list_objects, objects):
         self._watches.append(stream := watch.Watch())
+        self._read_stream(stream, list_objects, objects)
+        while self._reconnects and not self._closed.wait(0.5):
+            self._read_stream(stream, list_objects, objects)
+
+    def _read_stream(self, stream, list_objects, objects):
         try:
             # Without a version, the API server waits for its cache to catch up with etcd, which can time out.
             for event in stream.stream(
                 list_objects, "chains", label_selector=self.selector, resource_version="0"
             ):
                 with self._lock:
+                    self._errors.pop(stream, None)
                     objects[event["object"].metadata.name] = event["object"]
                     if event["type"] == "DELETED":
                         del objects[event["object"].metadata.name]
                     self._record()
-        except Exception as error:  # Expected only at the end, when the emulator stops.
-            self.error = error
+        except Exception as error:  # Expected only when the API server stops.
+            self._errors[stream] = error
 
     def _record(self):
         pods = list(filter(self._is_ready, self._pods.values()))
@@ -132,6 +147,7 @@ class Watcher:
         return {claim for claim, mark in self._marks.items() if not mark.exists()}
 
     def close(self):
+        self._closed.set()
         for stream in self._watches:
             stream.stop()
         self.api.api_client.close()

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 from functools import cache
 
 import meshlab
-from meshlab.planning.explore.workers import add_worker
+from meshlab.capacity.explore.workers import add_worker
 
 START = datetime(2026, 12, 14, 10, tzinfo=UTC)
 _FORMATS = {

@@ -18,9 +18,10 @@ import yaml
 
 import meshlab
 from fakes import amber, sample_evidence
-from meshlab import Cluster, cli
+from meshlab import Cluster
 from meshlab.api.provisioning.plans import ClusterPlan
 from meshlab.api.provisioning.runs import Run
+from meshlab.commands import cli
 from support.doc_snippets import ROOT, CodeBlock, ShellCommand, find_block, split_commands
 
 NEEDS_SYSTEMS = {
@@ -51,9 +52,7 @@ FAST_ARGUMENTS = {
     "cost": ("--samples", "100"),
     "explore": ("--samples", "200"),
     "report": ("--samples", "100"),
-    "site": ("--samples", "100"),
 }
-FAST_OPTION_VALUES = {"--half-width": "50%", "--samples": "1000"}
 SMALL_SEARCH = ("--vary", "masters=3")
 """Replaces the default search over all design options."""
 
@@ -62,9 +61,6 @@ def add_fast_options(words: Sequence[str]) -> list[str]:
     """Append options that make a command finish in seconds."""
     command, *rest = words
     overrides = list(FAST_ARGUMENTS.get(command, ()))
-    for option, value in FAST_OPTION_VALUES.items():
-        if option in rest and option not in overrides:
-            overrides += [option, value]
     if command == "explore" and "--vary" not in rest:
         overrides += SMALL_SEARCH
     return [command, *rest, *overrides]
@@ -97,16 +93,6 @@ endpoint: https://192.168.1.10:6443
 nodes:
   - {hostname: cp-1, ipAddress: 192.168.1.10, controlPlane: true, installDisk: /dev/sda}
 """
-TREE = """<opsa-mef>
-<define-fault-tree name="two-of-three"><define-gate name="top"><atleast min="2">
-<basic-event name="a"/><basic-event name="b"/><basic-event name="c"/></atleast></define-gate></define-fault-tree>
-<model-data>
-<define-basic-event name="a"><float value="0.01"/></define-basic-event>
-<define-basic-event name="b"><float value="0.02"/></define-basic-event>
-<define-basic-event name="c"><float value="0.03"/></define-basic-event>
-</model-data>
-</opsa-mef>
-"""
 
 
 def write_reader_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -118,7 +104,6 @@ def write_reader_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     shutil.copy(ROOT / "tests" / "data" / "design.md", tmp_path / "design.md")
     (tmp_path / "pair.yaml").write_text(find_block("yaml", "two-things-at-once").text)
     (tmp_path / "talconfig.yaml").write_text(TALCONFIG)
-    (tmp_path / "tree.xml").write_text(TREE)
     (tmp_path / "cluster-template.yaml").write_text(amber.TEMPLATE)
     (tmp_path / "tfplan.json").write_text(amber.render_terraform_state(amber.make_terraform_resources()))
     (tmp_path / "cluster.json").write_text(amber.render_cluster_objects())

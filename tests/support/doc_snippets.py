@@ -16,7 +16,12 @@ ROOT = Path(__file__).parents[2]
 DOCUMENTS = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
 OPERATORS = ("&&", "||", ";", ";;", "|", "&", "(", ")")
 REDIRECTS = (">", "<")
-MAKE_OPTIONS = (f"--file={ROOT / 'Makefile'}", f"VENV={sys.prefix}", f"--old-file={sys.prefix}/.ready")
+MAKE_OPTIONS = (
+    f"--file={ROOT / 'Makefile'}",
+    f"VENV={sys.prefix}",
+    f"--old-file={sys.prefix}/.ready",
+    f"--old-file={sys.prefix}/.test-ready",
+)
 """With these, `make` uses the current Python environment and installs nothing."""
 
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from meshlab.importers import Imported, import_design
+from meshlab.importers import import_design
+from meshlab.importers.interface import Imported
 from meshlab.model import Topology
 from meshlab.model.spec import dump, parse
 

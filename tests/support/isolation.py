@@ -10,7 +10,7 @@ import os
 import shutil
 import sys
 import tempfile
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -91,14 +91,18 @@ def find_user_folders(variable: str) -> set[Path]:
 
 
 class Isolation:
-    """The plugin. Creating it switches this process, and all that it starts, to a new home."""
+    """The plugin. Creating it switches this process, and all that it starts, to a new home.
 
-    def __init__(self, checkout: Path) -> None:
+    `shared_files` are in a writable folder, but have fixed names, on which parallel tests would race.
+    """
+
+    def __init__(self, checkout: Path, shared_files: Iterable[str] = ()) -> None:
         home = Path.home().resolve()
         temporary = Path(tempfile.gettempdir()).resolve()
         states = find_user_folders("MESHLAB_STATE")
         self._watched = {*states, *find_user_folders("MESHLAB_KEYS"), temporary / "meshlab-test-keys"}
         self._watched.update(home / name for name in CLIENT_FILES)
+        self._watched.update(Path(name).resolve() for name in shared_files)
         # An emulator that the user has started writes all the time.
         self._emulators = {
             folder for state in states for pattern in ("embedded*", "demo") for folder in state.glob(pattern)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from meshlab.base.reporting.blocks import Block
 from meshlab.incident.record import Incident
 from meshlab.incident.report.document import Report, build_report
 from meshlab.incident.report.episode.facts import collect_facts
 from meshlab.incident.report.from_logs.summary import Summary
-from meshlab.reporting.blocks import Block
 
 
 def build_log_report(incident: Incident, summary: Summary) -> Report:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from meshlab.model import Topology
 from meshlab.model.timeline import Timeline
-from meshlab.parameters import Parameters
-from meshlab.simulate import Fault, Scenario, simulate
+from meshlab.simulate.parameters import Parameters
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 BOOT_S, INSTALL_S, ATTACH_S, DETACH_S = 60.0, 40.0, 6.0, 3.0
 

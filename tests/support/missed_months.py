@@ -9,7 +9,7 @@ import numpy as np
 
 from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.components import Reliability, Uplink
-from meshlab.parameters import Parameters
+from meshlab.simulate.parameters import Parameters
 
 YEAR_S = 31_557_600
 MONTH_S = YEAR_S / 12

@@ -22,8 +22,6 @@ os.environ["MESHLAB_OFFLINE"] = "1"
 NEEDS = {
     "shared data": "published models and traces in $MESHLAB_TEST_DATA",
     "SCRAM": "apt install scram",
-    "dd with CUDD": "make installs it on x86-64 Linux, if it finds Python 3.11 to 3.13",
-    "pyganak": "make installs it, if it finds Python 3.11 to 3.13",
     "distributed": "pip install '.[dask]'",
     "jsonschema": "pip install jsonschema",
     "grpcio-tools": "pip install grpcio-tools",
@@ -71,6 +69,7 @@ NEEDS = {
     "Linux": "kernel 5.5 or later",
     "nftables": "root on Linux, and apt install iproute2 nftables",
     "sshd": "apt install openssh-server",
+    "GnuPG and curl": "apt install gpg curl",
     "openssl": "apt install openssl",
     "unshare and ip": "apt install util-linux iproute2",
     "a network namespace": "enable unprivileged user namespaces",
@@ -135,13 +134,6 @@ def skip(name: str, detail: str = "") -> NoReturn:
 def package(module: str, name: str) -> Any:
     """Import a module, or skip the test if it is not installed."""
     return pytest.importorskip(module, reason=format_skip_reason(name))
-
-
-def solver(module: str, name: str) -> str:
-    """Return the Python that has a solver, or skip the test."""
-    from meshlab.availability.exact.solver_venv import find_solver_python
-
-    return find_solver_python(module) or skip(name)
 
 
 def find_program(name: str) -> str | None:

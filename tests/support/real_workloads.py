@@ -13,12 +13,14 @@ from meshlab.model import LiveError
 from meshlab.provision.manifests import vault
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault.operations import connect_to_active
+from support.backup_jobs import NO_BACKUPS
 from support.clock import until
 from support.real_cluster.cluster import RealCluster
 from support.real_cluster.images import with_programs
 
 IMAGES = {"vault": "hashicorp/vault:2.0.2", "bao": "openbao/openbao:2.7.2"}
 """By program. Plans refuse the tag 2.0.1 for a file capability that these images do not have."""
+NAMESPACES = ("vault", "chains")
 
 
 def write_spec(cluster: RealCluster, path: Path, **sections: Any) -> Path:
@@ -40,6 +42,10 @@ def write_spec(cluster: RealCluster, path: Path, **sections: Any) -> Path:
         "versions": {"kubernetes": version},
         "sites": [site],
         "machines": machines,
+        "accepted-risks": [
+            NO_BACKUPS,
+            {"rule": "pods-reach-all-pods", "reason": "The cluster is disposable."},
+        ],
     }
     path.write_text(yaml_text.dump(spec | sections))
     return path
@@ -73,7 +79,11 @@ def removing_workloads(cluster: RealCluster) -> Iterator[None]:
     try:
         yield
     finally:
-        cluster.kubectl("delete", "--ignore-not-found", "namespace", "vault", "chains")
+        # If a namespace still has a pod, its controller looks again only after half of the pod's grace period.
+        for namespace in NAMESPACES:
+            cluster.kubectl("delete", f"--namespace={namespace}", "--all", "statefulsets,cronjobs,jobs")
+            cluster.kubectl("delete", f"--namespace={namespace}", "--all", "--now", "pods")
+        cluster.kubectl("delete", "--ignore-not-found", "namespace", *NAMESPACES)
         volumes = [f"pv/vault-{name}" for name in cluster.nodes]
         cluster.kubectl(
             "delete", "--ignore-not-found", "sc/local", "clusterrolebinding/vault-token-review", *volumes

@@ -9,7 +9,7 @@ from functools import cached_property
 from typing import Literal, NamedTuple
 
 import meshlab
-from meshlab.parameters import Parameters
+from meshlab.simulate.parameters import Parameters
 from support import simpy_requests
 from support.chain_designs import EXPOSED, add_replica, build_pair
 from support.simpy_requests import Change, Outage, Proxy, Replica, Request
@@ -103,8 +103,15 @@ class Trial:
         return self.design.simulate(scenario, replicates=1, parameters=PARAMETERS)
 
     def predict(self) -> Verdict:
+        """Return the model's verdict.
+
+        `recovers` is false if 1 % of the requests fail even without the fault, which `evaluate` cannot tell from a
+        recovery. So a trial has also recovered if it ends with the failed share that it began with.
+        """
         row = self.simulation.to_frame().loc["ethereum"]
-        return Verdict(float(row["failed_requests_p50"]), bool(row["recovers"]))
+        shares = self.simulation.requests().query("service == 'ethereum'")["failed_fraction"]
+        ends_as_it_began = math.isclose(shares.iloc[-1], shares.iloc[0])
+        return Verdict(float(row["failed_requests_p50"]), bool(row["recovers"]) or ends_as_it_began)
 
     def find_outage(self) -> Outage | None:
         """Return when the replica is dead, and when a lost node is marked Unknown. Nothing else comes from meshlab."""
@@ -153,9 +160,7 @@ class Trial:
 
 
 def _describe_proxy(proxy: Proxy) -> dict:
-    settings: dict = {"retries": proxy.retries}
+    settings: dict = {"retries": proxy.retries, "health-check": f"{proxy.health_check_s}s"}
     if math.isfinite(proxy.max_in_flight):
         settings["max-in-flight"] = proxy.max_in_flight
-    if proxy.health_check_s:
-        settings["health-check"] = f"{proxy.health_check_s}s"
     return settings

@@ -36,7 +36,7 @@ class Replica:
 class Proxy:
     max_in_flight: float = math.inf
     retries: int = 0
-    health_check_s: float | None = None
+    health_check_s: float = 2
 
 
 @dataclass(frozen=True)
@@ -283,12 +283,14 @@ class _Simulation:
 
     def call_proxy(self):
         deadline_s, server, outcome = self.env.now + self.timeout_s, None, "error"
-        for _ in range(self.proxy.retries + 1):
+        for _ in range(max(self.proxy.retries, 1) + 1):
             server = self.choose_backend(avoided=server)
             if server is None:
                 break
+            if server.outage and server.outage.refuses:
+                continue  # The request was never sent, so even a proxy without `retries` tries another replica.
             outcome = yield from self.call(server, deadline_s - self.env.now)
-            if outcome != "error":
+            if outcome != "error" or not self.proxy.retries:
                 break
         return outcome
 
@@ -296,7 +298,8 @@ class _Simulation:
         """Return the next healthy replica that has room. The one that just failed is the last resort."""
         fallback = None
         for server in itertools.islice(self.rotation, len(self.servers)):
-            if server.is_healthy and len(server.in_flight) < self.proxy.max_in_flight:
+            # A connection to a replica that has left the Service fails, and is made to another.
+            if server.is_healthy and server.is_listed and len(server.in_flight) < self.proxy.max_in_flight:
                 if server is not avoided:
                     return server
                 fallback = server
@@ -331,7 +334,7 @@ def run_requests(
 ) -> list[Request]:
     """Return the requests that start before the horizon, in that order. Each attempt has the whole `timeout_s`.
 
-    Behind a proxy, `connections` does not matter, and only its health checks remove a replica.
+    Behind a proxy, `connections` does not matter.
     """
     env = simpy.Environment()
     servers = [_Server(env, index, replica) for index, replica in enumerate(replicas)]
@@ -345,7 +348,7 @@ def run_requests(
     for change in changes:
         if change.kind == "slow":
             env.process(servers[change.replica].slow_down(change))
-    if proxy and proxy.health_check_s:
+    if proxy:
         for server in servers:
             env.process(simulation.check_health(server, end_s))
     env.process(simulation.arrive(rate, end_s))

@@ -40,7 +40,7 @@ def _raise_version(cluster: Cluster, software: str) -> Cluster:
 
 
 PLAIN_EDITS: dict[str, Edit] = {
-    "image": lambda cluster: cluster.update("tron", image="tronprotocol/java-tron:GreatVoyage-v4.8.3"),
+    "image": lambda cluster: cluster.update("tron", image="mirror.example/java-tron:GreatVoyage-v4.8.3"),
     "cores": lambda cluster: cluster.update("tron", cores=cluster.workload("tron").cores / 2),
     "toleration": lambda cluster: cluster.update("tron", tolerations=["chain=tron"]),
     "storage": lambda cluster: cluster.update("tron", storage=cluster.workload("tron").storage + 2**30),

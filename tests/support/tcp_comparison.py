@@ -7,7 +7,7 @@ import tempfile
 from pathlib import Path
 
 import meshlab
-from meshlab.planning.latency import Latency
+from meshlab.simulate.latency import Latency
 from support.real_tcp import TcpCase, TcpExperiment
 
 LOSS_RATES = (0.0, 0.01, 0.03, 0.1)

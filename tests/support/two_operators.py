@@ -65,7 +65,9 @@ class Laptop:
         return json.loads(result.stdout)
 
     def apply(self, *options):
-        result = self.run("apply", *options, "--approve", self.run("plan", *options)["approve"])
+        plan = self.call("plan", *options)
+        assert plan.returncode in (0, 1), plan.stderr  # 1 is the plan of a failed run, which `apply` resumes
+        result = self.run("apply", *options, "--approve", json.loads(plan.stdout)["approve"])
         assert result["outcome"] == "done"
         return result
 

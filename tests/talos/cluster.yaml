@@ -32,3 +32,6 @@ raft-groups:
 # Its storage becomes two user volumes on each machine. The pods run only with FULL=1.
 workloads:
   - {name: vault-server, role: vault, group: vault, replicas: 3, machines: *control-plane, storage: 1GiB, audit-storage: 512MiB, seal: shamir, image: "openbao/openbao:2.7.2", cores: 0.25, memory: 256MiB}
+accepted-risks:
+  - {rule: mtu-pod-overlay, reason: The rehearsal is for Talos 1.13.}
+  - {rule: no-backups, reason: The cluster is disposable.}

@@ -14,8 +14,8 @@ import pytest
 from talos_lab import Lab
 
 import meshlab
+from meshlab.base.errors import MeshlabError
 from meshlab.live.target import Target, state_root
-from meshlab.model.errors import MeshlabError
 
 HERE = Path(__file__).parent
 

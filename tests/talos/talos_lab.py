@@ -18,6 +18,7 @@ import yaml
 
 import meshlab
 from meshlab.api.provisioning.plans import ClusterPlan
+from meshlab.base.errors import MeshlabError
 from meshlab.live.talos import pki
 from meshlab.live.talos.client import TalosClient
 from meshlab.live.talos.disks import BlockDevice, read_disks
@@ -25,7 +26,6 @@ from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.resources import VOLUME_STATUS
 from meshlab.live.target import Target
 from meshlab.model import Machine
-from meshlab.model.errors import MeshlabError
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos import layout

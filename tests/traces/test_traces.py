@@ -22,10 +22,11 @@ import numpy as np
 import pytest
 
 from meshlab.model.spec import data_file, reference
-from meshlab.simulate import load_scenario, simulate
 from meshlab.simulate.raft.timed.environment import RaftEnvironment
 from meshlab.simulate.raft_groups.etcd import EtcdGroup
 from meshlab.simulate.raft_groups.hashicorp import HashicorpGroup
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.file import load_scenario
 from meshlab.simulate.tracks import Track
 
 TRACES_DIR = Path(__file__).parent

@@ -10,7 +10,7 @@ import pytest
 from result_schema import validate_result
 from typer.testing import CliRunner
 
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.validation.api.model import ApiModel
 from meshlab.validation.etcd.host_measurements import HostMeasurements
 from meshlab.validation.experiment import Experiment

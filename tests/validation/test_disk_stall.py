@@ -14,7 +14,7 @@ import psutil
 import pytest
 from typer.testing import CliRunner
 
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.emulate.etcd.client import EtcdClient, EtcdUnavailable
 from meshlab.validation.etcd import disk_stall
 from meshlab.validation.etcd.group import EtcdProcesses

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.emulate.processes import binaries
 from meshlab.validation.etcd import disk_stall
 from meshlab.validation.etcd.trials import check_fault_supported

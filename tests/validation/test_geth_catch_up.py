@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.parameters import Parameters
 from meshlab.simulate.layers.chains import compute_catch_up_time, count_blocks
+from meshlab.simulate.parameters import Parameters
 from support import needs
 from support.clock import until
 

@@ -12,7 +12,7 @@ import pytest
 from result_schema import validate_result
 from typer.testing import CliRunner
 
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.validation.experiment import CannotValidate, Experiment
 from meshlab.validation.mesh.model import MeshModel
 from meshlab.validation.mesh.trials import PairEvent, parse_events, schedule_pairs, summarize_trial

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from meshlab.model.spec import reference
-from meshlab.planning.latency import latency
-from meshlab.planning.latency.commit import Replication
+from meshlab.simulate.latency import latency
+from meshlab.simulate.paths.commit import Replication
 from meshlab.validation.etcd.commit import simulate_commit_latency
 from meshlab.validation.etcd.host_measurements import HostMeasurements
 from meshlab.validation.etcd.model import EtcdModel

@@ -18,7 +18,7 @@ import pytest
 from result_schema import validate_result
 from typer.testing import CliRunner
 
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from support.clock import WAIT_TIMEOUT_S
 from support.processes import find_descendants
 
@@ -57,7 +57,16 @@ def test_three_kills_produce_a_full_comparison(tmp_path: Path) -> None:
 
 @pytest.mark.long
 def test_ctrl_c_terminates_all_processes() -> None:
-    command = [sys.executable, "-m", "meshlab.cli", "validate", "etcd", "--repeats", "99", *FAST_TIMERS]
+    command = [
+        sys.executable,
+        "-m",
+        "meshlab.commands.cli",
+        "validate",
+        "etcd",
+        "--repeats",
+        "99",
+        *FAST_TIMERS,
+    ]
     process = subprocess.Popen(
         command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, start_new_session=True
     )

@@ -17,8 +17,8 @@ from support.simpy_requests import Proxy
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(900)]
 
-FAULTS = (Fault("kill", 15, 25), Fault("freeze", 15, 50), Fault("spike", 15, 20, 2.5))
-"""At 65 % load, the survivor has 130 %, and the spike is 163 %."""
+FAULTS = (Fault("kill", 15, 25), Fault("spike", 15, 20, 2.5))
+"""At 65 % load, the survivor has 130 %, and the spike is 163 %. Only a node port would tell the proxy of a freeze."""
 LIMITS = {"tight": 16, "loose": 80, "none": math.inf}
 """A server with 53 requests needs the whole timeout for an average one."""
 BATCH = 26

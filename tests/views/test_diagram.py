@@ -11,11 +11,13 @@ import pytest
 from ipywidgets import Widget
 
 import meshlab
-from meshlab.model import Interval, State, Timeline, Topology
+from meshlab.model import Interval, Machine, Site, State, Timeline, Topology, Zone
+from meshlab.model.components import LoadBalancer, Uplink
 from meshlab.model.spec import reference
 from meshlab.views.panels.components.diagram import Diagram, TimelineDiagram
 from meshlab.views.panels.components.playback import compute_pace
 from meshlab.views.panels.failures import FailurePanel
+from meshlab.views.state_badges import STATE_SYMBOLS
 from meshlab.views.topology.pools import MAX_CARDS_PER_PLACE, MIN_POOL_SIZE, group_machines
 from support.diagram import click, list_targets, list_texts
 from support.workload_clusters import make_app, make_rack
@@ -59,10 +61,17 @@ def test_many_different_workers_share_a_mixed_pool() -> None:
     assert Counter(machine for card in cards for machine in card.machines) == Counter(rack.machines)
 
 
+def list_failable_components(topology) -> list[str]:
+    providers = [provider for provider in (topology.orchestrator, topology.discovery) if provider]
+    kinds = (Site, Zone, Machine, Uplink, LoadBalancer)
+    components = [component for kind in kinds for component in topology.get_components(kind)]
+    return [component.name for component in (*components, *topology.hosts, *topology.links, *providers)]
+
+
 def test_everything_that_can_fail_has_one_focusable_target() -> None:
     for topology in (reference(), make_rack(workers=12, hosts={"h1": "cp0 w0", "h2": "cp1"})):
         panel = show_failure_panel(topology)
-        names = [name for names in panel.toggles().values() for name in names]
+        names = list_failable_components(panel.topology)
         targets = Counter(list_targets(panel.diagram))
         assert {targets[name] for name in names} == {1}
         assert set(names) <= set(panel.diagram.failable)
@@ -117,14 +126,15 @@ def list_ethereum_badges(diagram: Diagram) -> list[str]:
     return sorted(text for text in list_texts(diagram) if text.startswith("Ethereum"))
 
 
-@pytest.mark.parametrize(("rate", "load"), [(600, "60"), (1500, "150")])
-def test_survivor_shows_its_load_beside_a_dead_replica(rate: int, load: str) -> None:
+@pytest.mark.parametrize(("rate", "load", "state"), [(600, "60", State.UP), (1500, "150", State.DOWN)])
+def test_survivor_shows_its_load_beside_a_dead_replica(rate: int, load: str, state: State) -> None:
     cluster = meshlab.load("hardened").update(
         "ethereum", requests_per_second=rate, max_requests_per_second=1000
     )
     panel = show_failure_panel(cluster.topology, "worker-2")
     assert list_ethereum_badges(panel.diagram) == ["Ethereum: down", f"Ethereum: load {load} %"]
-    assert load in panel.diagram.scene["verdict"][1][0]
+    assert panel.diagram.scene["states"]["ethereum"] == f"{STATE_SYMBOLS[state]} {state}"
+    assert panel.diagram.scene["verdict"][1][0].startswith(f"{STATE_SYMBOLS[state]} ethereum")
 
 
 def test_simulated_replica_is_down_and_then_syncs() -> None:

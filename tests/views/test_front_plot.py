@@ -5,8 +5,8 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
+from meshlab.capacity.explore import Limits, explore
 from meshlab.model.spec import reference
-from meshlab.planning.explore import Limits, explore
 from meshlab.views.plots.pareto_front import plot_pareto_front
 
 
@@ -20,7 +20,9 @@ def test_designs_are_plotted_at_cost_and_downtime() -> None:
         (
             round(item.measures.cost_mid, 3),
             round(
-                sum(item.measures.downtime[service].point for service in exploration.services) * 525_960, 3
+                max(item.measures.downtime[chain].point for chain in ("solana", "ethereum", "tron"))
+                * 525_960,
+                3,
             ),
         )
         for item in exploration.designs

@@ -74,7 +74,7 @@ def test_already_frozen_heap_stays_frozen() -> None:
 def test_panel_updates_freeze_heap(monkeypatch: pytest.MonkeyPatch) -> None:
     counts: dict[str, int] = {}
     render_answer = whatif_panel.render_result
-    evaluate = failure_panel.compute_service_and_workload_states
+    evaluate = failure_panel.build_headline
 
     def slider(*args: object, **kwargs: object) -> str:
         counts["slider"] = count_tracked_objects()
@@ -88,7 +88,7 @@ def test_panel_updates_freeze_heap(monkeypatch: pytest.MonkeyPatch) -> None:
     failures = FailurePanel(reference())
     panel.widget()
     monkeypatch.setattr(whatif_panel, "render_result", slider)
-    monkeypatch.setattr(failure_panel, "compute_service_and_workload_states", toggle)
+    monkeypatch.setattr(failure_panel, "build_headline", toggle)
     total = count_tracked_objects()
     panel._sliders[2].value = 100.0
     failures.set("master-1", True)

@@ -11,7 +11,8 @@ import pytest
 
 from meshlab.model import Timeline
 from meshlab.model.spec import data_file, reference
-from meshlab.simulate import load_scenario, simulate
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.file import load_scenario
 from meshlab.views.incident_page import render_incident_page
 from meshlab.views.panels.incident import IncidentPanel
 from support import needs

@@ -7,8 +7,8 @@ import pytest
 from meshlab.incident.rank.simulation.replay import outages
 from meshlab.model import State, Timeline
 from meshlab.model.timeline import IntervalBuilder
-from meshlab.simulate import Prediction
 from meshlab.simulate.layers.objectives import ServiceOutlook
+from meshlab.simulate.run.prediction import Prediction
 from meshlab.views.plots.outages import plot_comparison
 
 API = "kubernetes-api"

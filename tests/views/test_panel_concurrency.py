@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterator
 import pytest
 from ipywidgets import Widget
 
+from meshlab.capacity.whatif.change import Change
 from meshlab.model import Topology
 from meshlab.model.spec import data_file, reference
-from meshlab.planning.whatif import Change
-from meshlab.simulate import simulate
+from meshlab.simulate.run.run import simulate
 from meshlab.validation.results import load_compared_results
 from meshlab.views.panels import scenarios as scenario_panel
 from meshlab.views.panels.components.background import LatestRequestWorker
@@ -20,6 +20,7 @@ from meshlab.views.panels.failures import FailurePanel
 from meshlab.views.panels.scenarios import ScenarioPanel, ScenarioRequest
 from meshlab.views.panels.validation import ValidationPanel
 from meshlab.views.panels.whatif import WhatIfPanel
+from meshlab.views.whatif_tables import render_result
 from support.diagram import click
 
 TIMEOUT_S = 60.0
@@ -136,7 +137,7 @@ def test_concurrent_slider_changes_all_apply(cluster: Topology) -> None:
         assert panel.change == Change(
             pytest.approx(1.0 + 0.1 * iteration), 20.0 * iteration, 1.0, iteration % 3
         )
-        assert panel.answer == panel.quick(panel.change, panel.horizon)
+        assert panel._results.value == render_result(panel.answer, panel.base)
 
 
 def test_concurrent_failure_toggles_all_apply(cluster: Topology) -> None:
@@ -147,7 +148,7 @@ def test_concurrent_failure_toggles_all_apply(cluster: Topology) -> None:
     assert panel.settle()
     assert panel.down == tuple(names)
     assert panel.states == FailurePanel(cluster, names).states
-    assert f"With {', '.join(names)} down" in panel._verdicts.value
+    assert FailurePanel(cluster, names).describe() in panel._verdicts.value
     assert panel.diagram.scene["failed"] == names
 
 

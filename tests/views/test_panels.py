@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import sys
 import threading
 from collections.abc import Iterator
 from dataclasses import replace
@@ -14,7 +13,6 @@ from typing import Any
 import pytest
 from ipywidgets import Widget
 
-from fakes import fake_operations
 from fakes.fake_operations import CANARY, FakeCloud, make_fast_target, make_plan, make_small_plan, make_step
 from meshlab.incident.record import HEADER_FILE, Incident
 from meshlab.live.aws.errors import AwsError, ErrorKind
@@ -42,8 +40,7 @@ from meshlab.views.panels.fault_injection import BreakPanel
 from meshlab.views.panels.incident import IncidentPanel
 from meshlab.views.panels.scenarios import ScenarioPanel
 from support.clock import WAIT_TIMEOUT_S, until
-
-RUNNER = (sys.executable, str(Path(fake_operations.__file__).parents[1] / "fake_runner.py"))
+from support.provision.crash_points import get_fake_runner
 
 
 @pytest.fixture(scope="module")
@@ -79,7 +76,7 @@ def drawing_finished() -> Iterator[None]:
 
 
 def make_panel(plan: Plan, cluster: Topology, target: Target) -> BringUpPanel:
-    return BringUpPanel(plan, cluster, target, runner=RUNNER)
+    return BringUpPanel(plan, cluster, target, runner=get_fake_runner())
 
 
 def run_to_completion(panel: BringUpPanel, monkeypatch: pytest.MonkeyPatch) -> BringUpPanel:
@@ -291,7 +288,7 @@ def test_pause_persists_across_panels(
     )
     panel = make_panel(plan, cluster, target)
     panel.apply(format_approval_phrase(plan))
-    panel.hold()
+    panel.pause()
     (fake_cloud.path / "gate").touch()
     other = make_panel(plan, cluster, target)
 

@@ -30,7 +30,7 @@ def test_the_player_shows_the_load_of_each_moment():
 def test_the_plot_draws_the_frame():
     result = build_pair().simulate(fail="worker-2", duration="20m", replicates=3)
     rates, latency = result.plot_requests().axes
-    [served] = (line for line in rates.lines if line.get_label() == "served")
+    [served] = (line for line in rates.lines if line.get_label().startswith("served"))
     assert list(served.get_ydata()) == list(result.requests()["served_per_s"])
     assert {line.get_label() for line in latency.lines} == {"p50", "p99"}
 
@@ -51,7 +51,7 @@ def test_the_plot_leaves_out_the_requests_that_time_out_in_any_case():
 def test_the_heading_has_the_failed_requests_of_a_chain_that_stays_up():
     cluster = build_two_sites().update("ethereum", requests_per_second=5000)
     result = cluster.simulate(fail=["us-east-1", "worker-2"], duration="1h", replicates=1)
-    assert result._courses["ethereum"].describe_failed() in result._heading
+    assert result._courses["ethereum"].describe_failed() in result.title
 
 
 @pytest.mark.parametrize(("rate", "needs_operator"), [(400, False), (1200, True)])

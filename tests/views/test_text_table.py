@@ -6,7 +6,7 @@ import io
 
 import pytest
 
-from meshlab.model.messages.sanitize import sanitize_text
+from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.views.terminal import format_for_terminal, get_terminal_width
 from meshlab.views.text_table import text_table
 

@@ -12,20 +12,21 @@ import pytest
 from ipywidgets import Widget
 
 import meshlab
+from meshlab.base.errors import InputError
+from meshlab.capacity.progress import Progress
+from meshlab.capacity.report import Answers, compute_answers
+from meshlab.capacity.report.document import to_plain_text
+from meshlab.capacity.report.formatting import money, years
 from meshlab.model import Topology
-from meshlab.model.errors import InputError
 from meshlab.model.spec import reference
-from meshlab.planning.latency import latency
-from meshlab.planning.progress import Progress
-from meshlab.planning.report import Answers, compute_answers
-from meshlab.planning.report.document import to_plain_text
-from meshlab.planning.report.formatting import money, years
+from meshlab.simulate.latency import latency
 from meshlab.views.interval_bar import render_interval_bar
 from meshlab.views.panels.components.background import LatestRequestWorker
 from meshlab.views.panels.whatif import WhatIfPanel
-from meshlab.views.plots.plan_figures import HOP_STYLES, render_plan_figures
-from meshlab.views.plots.plan_files import write_plan
-from meshlab.views.whatif_tables import get_status_symbol, render_result, summarize_result
+from meshlab.views.plots.plan_figures import HOP_STYLES, get_figure_factories
+from meshlab.views.plots.plan_files import write_plans
+from meshlab.views.state_badges import render_png
+from meshlab.views.whatif_tables import get_verdict, list_warnings, render_result
 from support.clock import WAIT_TIMEOUT_S
 
 
@@ -57,41 +58,40 @@ def test_sliders_update_affected_results(cluster: Topology) -> None:
     growth, months, load, delay, workers = panel._sliders
     first = panel._results.value
     growth.value = 2.0
-    halved = years(panel.base.first.days_left.mid / 2)
+    halved = years(panel.base.resources[0].days_left.mid / 2)
     assert halved in panel._results.value and panel._results.value != first
     months.value = 120
     assert "within 120 months" in panel._results.value
     load.value = 600.0
-    assert "chain-rpc saturates (tron" in panel._results.value
+    assert "requests fail: vault-write" in panel._results.value and "✖ tron" in panel._results.value
     delay.value = 80.0
     assert panel.change.distance == pytest.approx(20.0)
     workers.value = 1
-    assert f"+{money(panel.answer.total.monthly.mid - panel.base.total.monthly.mid)}" in panel._results.value
+    assert f"+{money(panel.answer.cost.monthly.mid - panel.base.cost.monthly.mid)}" in panel._results.value
     panel.reset()
     assert panel.answer == panel.base
     assert panel.describe_changes() == "current design"
 
 
-def test_status_symbol_matches_first_statement(redundant_cluster: Topology) -> None:
+@pytest.mark.parametrize("name", ["reference", "hardened"])
+def test_the_verdict_is_the_title_of_capacity(name: str) -> None:
+    cluster = meshlab.load(name)
+    assert get_verdict(WhatIfPanel(cluster.topology).answer).text == cluster.capacity(horizon="730.5d").title
+
+
+def test_growth_changes_the_verdict_and_load_adds_a_warning(redundant_cluster: Topology) -> None:
     panel = WhatIfPanel(redundant_cluster)
-    for settings, symbol, first in (
-        ({"months": 12}, "▲", "Monthly cost: at least"),
-        ({}, "▲", "ethereum's cores runs out first"),
-        ({"growth": 4.0}, "✖", "The disk space of worker-3"),
-        ({"load": 600.0}, "✖", "Overloaded: vault-write saturates"),
-    ):
-        panel.reset()
-        panel.set_sliders(**settings)
-        assert (get_status_symbol(panel.answer), summarize_result(panel.answer)[: len(first)]) == (
-            symbol,
-            first,
-        )
-        assert f"{symbol} {summarize_result(panel.answer)[:12]}" in panel.html().replace("&#x27;", "'")
+    panel.set_sliders(months=12)
+    assert get_verdict(panel.answer).symbol != "✖"
+    assert "✖" not in {warning.symbol for warning in list_warnings(panel.answer)}
+    panel.set_sliders(months=24, growth=4.0, load=600.0)
+    verdict = get_verdict(panel.answer)
+    assert verdict.symbol == "✖" and f"✖ {verdict.text[:12]}" in panel.html()
+    assert list_warnings(panel.answer)[0].symbol == "✖"
 
 
 def test_baseline_latency_matches_capacity_plan(cluster: Topology) -> None:
-    shown = {result.request: result.p50.value for result in WhatIfPanel(cluster).base.requests}
-    assert shown["api-read"] == latency(cluster, "api-read").p50.value
+    assert WhatIfPanel(cluster).base.measure_latencies(["api-read"]) == [latency(cluster, "api-read")]
 
 
 def test_sliders_follow_programmatic_changes(cluster: Topology) -> None:
@@ -185,22 +185,24 @@ def test_background_export_writes_current_design(
         "reference.yaml, changed: growth x 2, 1 more worker, "
     )
     assert "worker-4" in shown
-    assert shown.count("data:image/png;base64,") == 7
+    assert shown.count("data:image/svg+xml;base64,") == 7
     assert [path.suffix for path in text.files] == [".md", *[".png"] * 7]
     assert all(path.name in text.files[0].read_text(encoding="utf-8") for path in text.files[1:])
 
 
 def test_invalid_output_path_is_rejected(plan_results: Answers, tmp_path: Path) -> None:
     with pytest.raises(InputError, match=r"for example plan\.html"):
-        write_plan(plan_results, tmp_path / "plan.pdf")
+        write_plans(plan_results, [tmp_path / "plan.pdf"])
     with pytest.raises(InputError, match="does not exist"):
-        write_plan(plan_results, tmp_path / "none" / "plan.md")
+        write_plans(plan_results, [tmp_path / "none" / "plan.md"])
 
 
 @pytest.mark.long
 def test_plan_figures_are_reproducible(plan_results: Answers) -> None:
-    first = render_plan_figures(plan_results, dpi=60)
-    again = render_plan_figures(plan_results, dpi=60)
+    def render_figures() -> dict[str, bytes]:
+        return {name: render_png(draw(), 60) for name, draw in get_figure_factories(plan_results).items()}
+
+    first, again = render_figures(), render_figures()
     assert set(first) == {"design", "availability", "latency", "runout", "purchases", "bill", "cost"}
     assert first == again
 
@@ -231,8 +233,7 @@ def test_out_of_range_bar_shows_arrow() -> None:
 
 def test_panel_has_text_and_html_fallbacks(cluster: Topology) -> None:
     text = repr(WhatIfPanel(cluster))
-    assert text.startswith("WhatIfPanel of hybrid, for 24 months: current design. No N+1 capacity today")
-    assert "ethereum's cores runs out" in text
-    assert "2 Gbps" in text  # the uplink is too small if Solana runs as a validator
+    title = meshlab.load(cluster).capacity(horizon="730.5d").title
+    assert text == f"WhatIfPanel of hybrid, for 24 months: current design. {title}"
     bundle = WhatIfPanel(cluster)._repr_mimebundle_()
     assert "meshlab-downtime" in bundle["text/html"]

@@ -16,7 +16,7 @@ from meshlab.api.design import UPDATABLE_SECTIONS
 from meshlab.api.methods.failures import FailureMethods
 from meshlab.api.methods.latency import LatencyMethods
 from meshlab.api.methods.planning import PlanningMethods
-from meshlab.keywords import accepts_spec_keys
+from meshlab.base.keywords import accepts_spec_keys
 from meshlab.model import InputError, Topology
 from meshlab.views.progress_bar import NotebookProgressBar
 
@@ -79,7 +79,8 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
     ) -> DesignCheck:
         """Check a change for regressions in review findings, quorum, capacity and downtime, and against a budget.
 
-        It also fails if the change could not be applied to a cluster that runs `against`. No live system is read.
+        It also fails if `plan` refuses the spec, or if the change could not be applied to a cluster that runs
+        `against`. No live system is read.
 
         Parameters
         ----------
@@ -102,8 +103,8 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
         False
         """
         from meshlab.api.analysis.check import DesignCheck
+        from meshlab.capacity.inputs import with_spec_usage
         from meshlab.model.spec import load
-        from meshlab.planning.inputs import with_spec_usage
 
         horizon_s = arguments.parse_horizon(horizon)
         day = arguments.parse_date(on)
@@ -160,6 +161,7 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
         comparison: Comparison | None = None,
         samples: int = 20_000,
         seed: int = 0,
+        overwrite: bool = False,
     ) -> CapacityReport:
         """Find the N+1 date, its fix and the main risks, and optionally write the full plan with its sources.
 
@@ -177,6 +179,8 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
             A result of `explore` to include.
         samples, seed
             Number of Monte Carlo samples, and the random seed.
+        overwrite
+            Replace files that you wrote or edited, and keep backups. Otherwise they are refused.
 
         Raises
         ------
@@ -205,4 +209,5 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
             samples=samples,
             seed=seed,
             budget=budget,
+            overwrite=overwrite,
         )

@@ -13,14 +13,14 @@ from numbers import Integral, Real
 from pathlib import Path
 from typing import Any
 
-from meshlab.keywords import OMITTED
+from meshlab.base.environment.extras import require_modules, to_missing_extra_error
+from meshlab.base.errors import CallError
+from meshlab.base.keywords import OMITTED
+from meshlab.base.messages.guesses import suggest_by_meaning
+from meshlab.base.parsing.files import reject_content
+from meshlab.base.units import UnitError, parse_with_unit
 from meshlab.model import Component, InputError, MeshlabError, Topology, UnknownComponent
-from meshlab.model.environment.extras import require_modules, to_missing_extra_error
-from meshlab.model.errors import CallError
-from meshlab.model.messages.guesses import suggest_by_meaning
 from meshlab.model.network.internet import expand_uplink_name
-from meshlab.model.parsing.files import reject_content
-from meshlab.model.units import UnitError, parse_with_unit
 
 Duration = str | timedelta
 """A duration with its unit (``"20m"``, ``"1h30m"``, ``"24mo"``) or a `datetime.timedelta`."""
@@ -67,10 +67,7 @@ def explain_method_call_errors(cls: type, *bases: type) -> None:
 def _find_wrong_type(function: Callable[..., Any], args: Iterable[Any], kwargs: Mapping[str, Any]) -> str:
     """Describe the first argument that contradicts its annotation, if that lists only `_CHECKED_TYPES`."""
     signature = inspect.signature(function)
-    try:
-        values = signature.bind(*args, **kwargs).arguments
-    except TypeError:  # a deprecated keyword
-        return ""
+    values = signature.bind(*args, **kwargs).arguments
     for name, value in values.items():
         parameter = signature.parameters[name]
         expected = str(parameter.annotation).split(" | ")
@@ -89,9 +86,7 @@ def _find_wrong_type(function: Callable[..., Any], args: Iterable[Any], kwargs: 
 def _build_call_error(function: Callable[..., Any], error: TypeError, keywords: Iterable[str]) -> InputError:
     parameters = inspect.signature(function).parameters
     names = [
-        name
-        for name, parameter in parameters.items()
-        if name != "self" and parameter.default is not OMITTED and parameter.annotation != "deprecated"
+        name for name, parameter in parameters.items() if name != "self" and parameter.default is not OMITTED
     ]
     call = f"{function.__name__}()"
     usage = f"the arguments are {', '.join(names)}" if names else "it takes no arguments"
@@ -121,7 +116,7 @@ def parse_duration(argument: str, value: Duration, *, allow_zero: bool = False, 
 
 def parse_horizon(value: Duration) -> float:
     """Convert a planning period to seconds. ``12m`` is taken for a mistyped ``12mo``."""
-    from meshlab.planning.reference_date import reject_mistyped_months
+    from meshlab.model.reference_date import reject_mistyped_months
 
     reject_mistyped_months("horizon", value)
     return parse_duration("horizon", value)
@@ -187,7 +182,7 @@ def check_path(argument: str, value: Any) -> Path:
 
 def parse_date(value: date | str | None) -> date:
     """Convert the `on` argument to a date; the default is today."""
-    from meshlab.planning.reference_date import parse_date_option, today
+    from meshlab.model.reference_date import parse_date_option, today
 
     if isinstance(value, date) and isinstance(value.year, int):  # pandas' NaT is a date without a year
         return date(value.year, value.month, value.day)

@@ -8,13 +8,13 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
+from meshlab.capacity.forecast.requirements import RequirementCalculator
 from meshlab.model import Topology, Workload
-from meshlab.model.parsing.image_names import OPEN_TAG
+from meshlab.model.image_names import OPEN_TAG
+from meshlab.model.reference_date import today
 from meshlab.model.scheduling.placement import place
 from meshlab.model.spec import reference
 from meshlab.model.tables.fork_readiness import assess_workloads
-from meshlab.planning.capacity.requirements import RequirementCalculator
-from meshlab.planning.reference_date import today
 
 _GIB = 2**30
 _STORAGE_HORIZON = timedelta(days=365)

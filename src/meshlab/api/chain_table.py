@@ -10,7 +10,7 @@ from meshlab.api.result import build_frame
 if TYPE_CHECKING:
     import pandas as pd
 
-    from meshlab.planning.chains import ChainSummary
+    from meshlab.capacity.chains import ChainSummary
 
 
 def tabulate_chains(chains: Sequence[ChainSummary]) -> pd.DataFrame:
@@ -25,6 +25,7 @@ def tabulate_chains(chains: Sequence[ChainSummary]) -> pd.DataFrame:
             row.usd_per_month,
             row.limit_name,
             row.usd_per_million_requests,
+            None if row.survives is None else str(row.survives),
         )
         for row in chains
     )
@@ -37,6 +38,7 @@ def tabulate_chains(chains: Sequence[ChainSummary]) -> pd.DataFrame:
         "usd_per_month": float,
         "limited_by": str,
         "usd_per_million_requests": float,
+        "survives": str,
     }
     frame = build_frame(rows, columns)
     if not all(row.is_main for row in chains):

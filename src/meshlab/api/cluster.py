@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self, overload
 from meshlab.api import arguments
 from meshlab.api.analyses import Analyses
 from meshlab.api.arguments import Names, explain_missing_extras
-from meshlab.keywords import accepts_keywords
+from meshlab.base.keywords import accepts_keywords
 from meshlab.model import InputError, Machine, MeshlabError, Topology
 from meshlab.views.progress_bar import NotebookProgressBar
 
@@ -29,8 +29,8 @@ if TYPE_CHECKING:
     from meshlab.api.provisioning.plans import ClusterPlan
     from meshlab.api.snapshots import Snapshot
     from meshlab.importers.partial_spec import UnclassifiedItem
+    from meshlab.importers.snapshot import Snapshot as CapturedState
     from meshlab.live.target import Target
-    from meshlab.model.snapshot import Snapshot as CapturedState
     from meshlab.provision.media import BootMedia
     from meshlab.provision.plan.builder import Mode
 
@@ -57,7 +57,7 @@ class Cluster(Analyses):
     >>> import meshlab
     >>> cluster = meshlab.load("hardened")
     >>> cluster.fail("worker-2").to_frame().loc["ethereum", "state"]
-    'degraded'
+    'up'
     """
 
     binding: Binding | None = field(default=None, kw_only=True)
@@ -452,9 +452,7 @@ class Cluster(Analyses):
         destroy: bool | None = None,
         leave_out: Names | None = None,
         aws_only: bool | None = None,
-        omni_rollout: bool | None = None,
         resync: str | None = None,
-        **options: Any,
     ) -> ClusterPlan:
         """Plan the steps that make the live systems match the design. Nothing changes until it is approved.
 
@@ -487,15 +485,11 @@ class Cluster(Analyses):
             Take ownership of existing resources.
         destroy, leave_out, aws_only
             Delete what meshlab created, with its data; skip these unreachable machines, or everything outside AWS.
-        omni_rollout
-            Let Omni roll out config changes itself, without drains or a test on one machine first.
-        **options
-            The former names of these arguments.
 
         Raises
         ------
         MeshlabError
-            An option is unknown, or the operation is not possible in the cluster's current state.
+            An option is invalid, or the operation is not possible in the cluster's current state.
 
         Examples
         --------
@@ -503,17 +497,15 @@ class Cluster(Analyses):
         >>> "aws/vpc" in meshlab.reference().plan().to_frame().index
         True
         """
-        options |= {
-            name: value
-            for name, value in locals().items()
-            if name not in ("self", "options") and value is not None
-        }
+        options = {name: value for name, value in locals().items() if name != "self" and value is not None}
         with explain_missing_extras():
             from meshlab.api.provisioning.plans import plan
 
             return plan(self._validated_topology, self.binding.target if self.binding else None, **options)
 
-    def media(self, output: str | Path = "media", *, approve: str | None = None) -> BootMedia:
+    def media(
+        self, output: str | Path = "media", *, approve: str | None = None, overwrite: bool = False
+    ) -> BootMedia:
         """Write the Image Factory schematic with which bare-metal machines join Omni. It contains the join token.
 
         Parameters
@@ -522,6 +514,8 @@ class Cluster(Analyses):
             The directory for ``schematic.yaml`` and ``kernel-arguments``.
         approve
             The phrase that approves creating a join token. Not needed while the cluster has a valid one.
+        overwrite
+            Replace files that you wrote or edited, and keep backups. Otherwise they are refused.
 
         Raises
         ------
@@ -536,9 +530,8 @@ class Cluster(Analyses):
         with explain_missing_extras():
             from meshlab.api.provisioning.media import write_boot_media
 
-            return write_boot_media(
-                self._validated_topology, self._require_binding("media").target, output, approve
-            )
+            target = self._require_binding("media").target
+            return write_boot_media(self._validated_topology, target, output, approve, overwrite=overwrite)
 
     @accepts_keywords(("machine", "fault", "folder", "duration", "baseline"))
     def drill(self, **options: Any) -> Drill:

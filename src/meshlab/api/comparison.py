@@ -1,15 +1,9 @@
-"""Compare designs side by side by their chains, N+1 date, downtime, latency and cost (`meshlab.compare`).
-
-The base class `Result` displays `_answer` as the title (after any warning of `_describe_caveat`), the table of
-`_display_frame` and the notes. It collapses ("folds") the rows for which `_fold_rows` gives a noun to count them by.
-``--verbose`` adds `_detail_frames`.
-"""
+"""Compare designs side by side by their chains, N+1 date, downtime, latency and cost (`meshlab.compare`)."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from datetime import date
 from functools import cached_property
 from typing import TYPE_CHECKING
@@ -17,7 +11,12 @@ from typing import TYPE_CHECKING
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration
 from meshlab.api.chain_table import tabulate_chains
-from meshlab.api.comparison_answer import summarize_designs, summarize_promises
+from meshlab.api.comparison_answer import (
+    find_miss_probability,
+    list_promised_services,
+    summarize_designs,
+    summarize_promises,
+)
 from meshlab.api.comparison_table import (
     MISS_HEADING,
     Quantity,
@@ -27,15 +26,12 @@ from meshlab.api.comparison_table import (
     list_request_types,
     tabulate_designs,
 )
-from meshlab.api.evaluated_design import EvaluatedDesign as EvaluatedDesign
 from meshlab.api.orders import build_order_frame
 from meshlab.api.promise_text import (
     describe_causes,
     format_miss,
     get_miss_probability,
-    list_overloaded_chains,
     list_promise_notes,
-    warn_of_overload,
 )
 from meshlab.api.result import (
     Result,
@@ -48,25 +44,23 @@ from meshlab.api.result import (
     merge_caveats,
     reword_note,
 )
-from meshlab.availability.exact.promise import MONTH_S
+from meshlab.base.messages.warning_note import WarningNote
+from meshlab.base.reporting.html import Cell, html_table, keep_dates_whole
+from meshlab.capacity.chains import list_replica_outages
+from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
+from meshlab.capacity.forecast.headroom import GROWTH
+from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
+from meshlab.capacity.report.formatting import span
 from meshlab.model import InputError, Topology
-from meshlab.model.assumptions.scope import compute_scope
 from meshlab.model.imported_chains import list_chains
-from meshlab.model.messages.warning_note import WarningNote
-from meshlab.planning.capacity.dated_demand import without_planned
-from meshlab.planning.capacity.headroom import GROWTH
-from meshlab.planning.capacity.unknown_storage import describe_unknown_storage
-from meshlab.planning.chains import list_replica_outages
-from meshlab.planning.explore.measures import COMPARED_REQUEST_TYPES
-from meshlab.planning.latency.chains.long_run import (
+from meshlab.model.resolved_design import resolve
+from meshlab.review.blockers import describe_blockers, describe_coming_fork
+from meshlab.simulate.availability.exact.promise import MONTH_S
+from meshlab.simulate.availability.long_run import (
     describe_yearly_requests,
 )
-from meshlab.planning.reference_date import today
-from meshlab.planning.report.formatting import span
-from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
-from meshlab.planning.whatif import Change, WhatIfEvaluator
-from meshlab.reporting.html import Cell, html_table, keep_dates_whole
-from meshlab.review.blockers import describe_blockers, describe_coming_fork
+from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
+from meshlab.simulate.verdict.headlines import capitalize, describe_row
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -100,7 +94,7 @@ def compare(
     growth
         A factor applied to all growth rates.
     load
-        Requests per second at which latency is compared.
+        Requests per second at which latency is compared. Every other figure is for the demand of each spec.
     objective
         A monthly availability objective, such as 0.999. It adds the column ``monthly_miss_probability``, and
         ``promises()`` has that of each chain beside the cost.
@@ -123,20 +117,23 @@ def compare(
     {'today': 6, 'bigger': 7}
     """
     _check_designs(designs)
-    horizon_s = arguments.parse_horizon(horizon)
-    change = Change(arguments.check_number("growth", growth), arguments.check_number("load", load))
-    samples, seed = arguments.check_sampling(samples, seed)
+    conditions = Conditions(
+        arguments.parse_horizon(horizon),
+        arguments.check_number("growth", growth),
+        arguments.check_number("load", load),
+        arguments.parse_objective(objective),
+        *arguments.check_sampling(samples, seed),
+    )
     day = arguments.parse_date(on)
-    objective = arguments.parse_objective(objective)
     evaluated = []
     for label, design in designs.items():
         # A `Cluster` is validated, and a bound one adds its running workloads. A plain topology is used as it is.
         topology = design._prepare_design() if hasattr(design, "_prepare_design") else design
+        evaluated.append(EvaluatedDesign(resolve(topology, day), conditions, label))
         with NotebookProgressBar(f"Evaluating {label}"):
-            evaluator = WhatIfEvaluator(topology, samples=samples, seed=seed, day=day, objective=objective)
-            result = evaluator(change, horizon_s)
-        evaluated.append(EvaluatedDesign(label, topology, result, day))
-    return DesignComparison(evaluated, day, objective)
+            # Reading the slow figures here shows the progress, and raises the errors of their inputs.
+            _ = evaluated[-1].headroom, evaluated[-1].services, evaluated[-1].cost
+    return DesignComparison(evaluated)
 
 
 def _check_designs(designs: object) -> None:
@@ -151,44 +148,42 @@ def _check_designs(designs: object) -> None:
 class DesignComparison(Result):
     """The N+1 date, downtime, latency and cost of several designs. Returned by `meshlab.compare`."""
 
-    def __init__(
-        self, designs: Sequence[EvaluatedDesign], day: date | None = None, objective: float | None = None
-    ) -> None:
-        self.objective = objective
-        self._day = day
-        self._designs = tuple(design if design.day else replace(design, day=day) for design in designs)
-        running = (without_planned(design.topology, day or today()) for design in designs)
-        self._displayed_frame_method = "chains" if any(map(list_chains, running)) else "summary"
-        self._requests = list_request_types(designs)
+    def __init__(self, designs: Sequence[EvaluatedDesign]) -> None:
+        self._designs = tuple(designs)
+        self._conditions = designs[0].conditions
+        self._day = designs[0].resolved.day
+        self.objective = self._conditions.objective
+        has_chains = any(list_chains(design.topology) for design in designs)
+        self._displayed_frame_method = "chains" if has_chains else "summary"
 
     def _describe_caveat(self) -> str:
         caveats = {}
         for design in self._designs:
-            blockers = describe_blockers(design.topology, day=self._day)
-            unknown = "" if self.objective else describe_unknown_storage(design.topology)
-            fork = describe_coming_fork(design.topology, None, MONTH_S, self._day) if self.objective else ""
+            spec = design.resolved.spec
+            blockers = describe_blockers(spec, day=self._day)
+            unknown = "" if self.objective else describe_unknown_storage(spec)
+            fork = describe_coming_fork(spec, None, MONTH_S, self._day) if self.objective else ""
             caveats[design.label] = ". ".join(filter(None, (blockers, fork, unknown)))
         return merge_caveats(caveats)
 
     def _list_upgraded(self) -> list[EvaluatedDesign]:
         """Return the designs with upgraded blockchain clients; none if no client has missed a hard fork."""
-        if not any(design.has_missed_fork for design in self._designs):
+        if not any(design.resolved.missed_forks for design in self._designs):
             return []
-        return [design.assume_upgraded() for design in self._designs]
+        return [design.upgraded for design in self._designs]
 
     @cached_property
     def _answer(self) -> str:
         upgraded = self._list_upgraded()
         if self.objective is None:
             return summarize_designs(self._designs, upgraded)
-        overloaded = [
-            f"{name} ({design.label})"
-            for design in self._designs
-            for name in list_overloaded_chains(design.topology, design.promised_services)
-        ]
-        title = warn_of_overload(overloaded) + summarize_promises(self._designs, self.objective)
+        title = summarize_promises(self._designs, self.objective)
         if upgraded:
             title += f". With upgraded clients: {summarize_promises(upgraded, self.objective)}"
+        # The chances count only the downtime.
+        if failing := next((design for design in self._designs if design.usual_failures), None):
+            failure = capitalize(describe_row(failing.usual_failures[0]))
+            return f'{failure} (design "{failing.label}"). Apart from that: {title}'
         return title
 
     @property
@@ -197,7 +192,7 @@ class DesignComparison(Result):
         notes: list[str] = [
             WarningNote(f"{design.label}: {text}")
             for design in self._designs
-            for text in list_replica_outages(design.topology, self._day or today())
+            for text in list_replica_outages(design.resolved.spec, self._day)
         ]
         for note in dict.fromkeys(note for design_notes in notes_by_label.values() for note in design_notes):
             labels = [label for label, design_notes in notes_by_label.items() if note in design_notes]
@@ -212,24 +207,26 @@ class DesignComparison(Result):
 
         ``n_plus_one`` is ``lost``, ``ends`` (on ``n_plus_one_date``), ``holds``, ``no-growth-data`` or ``unknown``.
         A full disk, volume, link or quota also ends it.
-        ``downtime_min_per_year`` sums all services. ``usd_per_month`` is a lower bound unless ``fully_priced``.
+        ``downtime_min_per_year`` is that of the least available chain, or else application, or else service.
+        ``usd_per_month`` is a lower bound unless ``fully_priced``.
         With chains, ``failed_request_fraction`` covers all their requests, and ``chain_p99_ms`` is that of the
         slowest chain and group of users.
         With an objective, ``monthly_miss_probability`` is that of the worst chain, or else of the worst service.
         If a client lacks a past fork, ``upgraded_downtime_min_per_year`` has the downtime once that is fixed.
         """
+        requests = list_request_types(self._designs)
         rows = []
         for design in self._designs:
             rows.append(
                 (
                     design.label,
                     len(design.topology.machines),
-                    design.n_plus_one,
-                    design.n_plus_one_date,
-                    design.downtime_min_per_year,
-                    *(design.get_p99_ms(request) for request in self._requests),
+                    design.headroom.first_limit.status,
+                    design.headroom.first_limit.date,
+                    _get_downtime(design),
+                    *map(design.control_plane_p99_ms.get, requests),
                     design.usd_per_month,
-                    not design.result.total.missing,
+                    not design.cost.missing,
                 )
             )
         columns = {
@@ -238,7 +235,7 @@ class DesignComparison(Result):
             "n_plus_one": str,
             "n_plus_one_date": "datetime64[s]",
             "downtime_min_per_year": float,
-            **{f"{request.replace('-', '_')}_p99_ms": float for request in self._requests},
+            **{f"{request.replace('-', '_')}_p99_ms": float for request in requests},
             "usd_per_month": float,
             "fully_priced": bool,
         }
@@ -247,9 +244,9 @@ class DesignComparison(Result):
             frame["failed_request_fraction"] = [design.failed_request_fraction for design in self._designs]
             frame["chain_p99_ms"] = [design.chain_p99_ms for design in self._designs]
         if self.objective is not None:
-            frame["monthly_miss_probability"] = [design.monthly_miss_probability for design in self._designs]
+            frame["monthly_miss_probability"] = list(map(find_miss_probability, self._designs))
         if fixed := self._list_upgraded():
-            frame["upgraded_downtime_min_per_year"] = [design.downtime_min_per_year for design in fixed]
+            frame["upgraded_downtime_min_per_year"] = list(map(_get_downtime, fixed))
         return frame
 
     def promises(self) -> pd.DataFrame:
@@ -271,15 +268,15 @@ class DesignComparison(Result):
             (
                 design.label,
                 name,
-                get_miss_probability(design.result.services[name]),
-                describe_causes(design.result.services[name]),
-                len(design.result.services[name].unrated),
+                get_miss_probability(design.services[name]),
+                describe_causes(design.services[name]),
+                len(design.services[name].unrated),
                 design.usd_per_month,
                 design.compute_extra_cost(self._designs[0]),
-                not design.result.total.missing,
+                not design.cost.missing,
             )
             for design in self._designs
-            for name in design.promised_services
+            for name in list_promised_services(design)
         )
         columns = {
             "design": str,
@@ -297,30 +294,24 @@ class DesignComparison(Result):
         """Return the orders of each design, as `Cluster.size_workers` does."""
         import pandas as pd
 
-        from meshlab.planning.explore.sizing import size_workers
-        from meshlab.planning.purchasing.schedule import build_schedule
+        from meshlab.capacity.explore.sizing import size_workers
+        from meshlab.capacity.purchasing.schedule import build_schedule
 
         frames = {}
         for design in self._designs:
-            result = design.result
-            sizing = size_workers(
-                design.topology, horizon=result.horizon, day=self._day, growth=result.change.growth
-            )
+            horizon_s, growth = self._conditions.horizon_s, self._conditions.growth
+            sizing = size_workers(design.resolved.spec, horizon=horizon_s, day=self._day, growth=growth)
             frames[design.label] = build_order_frame(build_schedule(sizing))
         return pd.concat(frames, names=["design"])
 
     def summary(self) -> pd.DataFrame:
         """Return `to_frame` with the least available chain or service, and the highest load after a loss."""
-        names, minutes, loads = [], [], []
-        for design in self._designs:
-            worst = design.find_least_available()
-            names.append(worst.service if worst else "")
-            minutes.append(worst.downtime_minutes_per_year if worst else math.nan)
-            chain = design.find_most_loaded()
-            load = chain.load_after_loss if chain else None
-            loads.append(math.nan if load is None else load)
-        return self.to_frame().assign(
-            least_available=names, most_downtime_min_per_year=minutes, most_load_after_loss=loads
+        frame = self.to_frame()
+        worst = (design.worst_service for design in self._designs)
+        return frame.assign(
+            least_available=[service.service if service else "" for service in worst],
+            most_downtime_min_per_year=frame["downtime_min_per_year"],
+            most_load_after_loss=list(map(_find_highest_load, self._designs)),
         )
 
     def chains(self) -> pd.DataFrame:
@@ -336,7 +327,10 @@ class DesignComparison(Result):
         for design in self._designs:
             chains = design.chains
             frame = tabulate_chains(chains)
-            years = pd.Series(design.requests, dtype=object)
+            years = pd.Series(
+                {c.workload.name: design.requests[c.service] for c in chains if c.service in design.requests},
+                dtype=object,
+            )
             frame["failed_request_fraction"] = years.map(lambda year: year.failed_fraction).astype(float)
             if any(year.upgraded for other in self._designs for year in other.requests.values()):
                 upgraded = years.map(lambda year: (year.upgraded or year).failed_fraction)
@@ -368,8 +362,8 @@ class DesignComparison(Result):
             return {}
         rows = []
         for design in self._designs:
-            for name in design.promised_services:
-                service = design.result.services[name]
+            for name in list_promised_services(design):
+                service = design.services[name]
                 rows.append([design.label, name, format_miss(service), describe_causes(service)])
         return {"main causes": build_text_frame(["design", "service", MISS_HEADING, "main cause"], rows)}
 
@@ -388,22 +382,34 @@ class DesignComparison(Result):
             texts = quantity.texts
             cells = (Cell(text, style="font-weight:700" if text != texts[0] else "") for text in texts)
             rows.append((Cell(quantity.heading), *cells))
-        headings = [span(self._designs[0].result.horizon), *(design.label for design in self._designs)]
+        headings = [span(self._conditions.horizon_s), *(design.label for design in self._designs)]
         return keep_dates_whole(html_table("meshlab-comparison", "", headings, rows))
 
 
+def _get_downtime(design: EvaluatedDesign) -> float:
+    return worst.downtime_minutes_per_year if (worst := design.worst_service) else math.nan
+
+
+def _find_highest_load(design: EvaluatedDesign) -> float:
+    """Return the highest load after a loss; NaN if a chain whose load is unknown may have it."""
+    loads = (chain.load_after_loss for chain in design.chains)
+    highest = max(loads, key=lambda load: 1.0 if load is None else load, default=None)
+    return math.nan if highest is None else highest
+
+
 def _list_notes(design: EvaluatedDesign, objective: float | None) -> list[str]:
-    notes = list_promise_notes(design.topology, design.result.services, objective) if objective else []
-    notes += mark_scope_notes(compute_scope(design.topology))
-    if headroom := design.result.headroom:
-        if headroom.first_limit.limited_by == GROWTH:
-            notes.append(headroom.answer)
-        elif design.n_plus_one in ("unknown", "no-growth-data"):
-            # Without an objective, the caveat has the unknown storage.
-            is_in_caveat = not objective and headroom.answer == describe_unknown_storage(design.topology)
-            notes += [] if is_in_caveat else [WarningNote(headroom.answer)]
-        notes += mark_warnings(headroom.omissions, headroom.warnings)
-    if failing := [name for name in COMPARED_REQUEST_TYPES if design.get_p99_ms(name) == math.inf]:
+    notes: list[str] = [WarningNote(capitalize(describe_row(row))) for row in design.usual_failures]
+    notes += list_promise_notes(design.topology, design.services, objective) if objective else []
+    notes += mark_scope_notes(design.resolved.coverage)
+    headroom = design.headroom
+    if headroom.first_limit.limited_by == GROWTH:
+        notes.append(headroom.answer)
+    elif headroom.first_limit.status in ("unknown", "no-growth-data"):
+        # Without an objective, the caveat has the unknown storage.
+        is_in_caveat = not objective and headroom.answer == describe_unknown_storage(design.resolved.spec)
+        notes += [] if is_in_caveat else [WarningNote(headroom.answer)]
+    notes += mark_warnings(headroom.omissions, headroom.warnings)
+    if failing := [name for name, p99_ms in design.control_plane_p99_ms.items() if p99_ms == math.inf]:
         notes.append(WarningNote(f"Requests fail or saturate: {format_name_list(failing)}"))
-    notes += [f"The cost excludes {text}" for text in design.result.total.missing]
+    notes += [f"The cost excludes {text}" for text in design.cost.missing]
     return notes + describe_yearly_requests(design.requests)

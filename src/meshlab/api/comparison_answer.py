@@ -1,24 +1,40 @@
 """The headline of `meshlab.compare`: with which design users lose least, and what that costs.
 
-A design's "loss" is its share of failed requests, or its downtime if there are no blockchain services ("chains").
-The first design is the baseline. "N+1" capacity means that the pods still fit after any single failure.
+The first design is the baseline. Losses are equal unless `is_worse` tells them apart, as in `Cluster.check`.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
+from functools import partial
 
-from meshlab.api.evaluated_design import EvaluatedDesign
-from meshlab.api.promise_text import format_miss, format_objective, get_miss_probability
+from meshlab.api.promise_text import (
+    format_miss,
+    format_objective,
+    get_miss_probability,
+    list_leading_services,
+)
 from meshlab.api.result import format_cell, format_name_list
-from meshlab.planning.latency.hops import format_failed_share
-from meshlab.planning.report.formatting import span
+from meshlab.capacity.evaluated_design import EvaluatedDesign, is_worse
+from meshlab.capacity.report.formatting import span
+from meshlab.capacity.service_changes import list_request_changes
+from meshlab.simulate.paths.hops import format_failed_share
+from meshlab.simulate.verdict.headlines import describe_finding
 
-_SAME_LOSS_RATIO = 1.01
-"""Designs whose losses, or chances of missing an objective, differ by less than this are equally good."""
 _SAME_LATENCY_RATIO = 1.1
-"""The same for latency, which is sampled."""
+"""Latency is sampled, so designs that differ by less than this are equally fast."""
+
+
+def list_promised_services(design: EvaluatedDesign) -> list[str]:
+    """Return the services that an objective applies to: the chains, or all if there is none."""
+    return list_leading_services(design.topology, design.distinct_services)
+
+
+def find_miss_probability(design: EvaluatedDesign) -> float:
+    """Return the highest probability that a promised service misses the objective; NaN if one is unknown."""
+    misses = [get_miss_probability(design.services[name]) for name in list_promised_services(design)]
+    return math.nan if any(map(math.isnan, misses)) else max(misses, default=math.nan)
 
 
 def summarize_designs(designs: Sequence[EvaluatedDesign], upgraded: Sequence[EvaluatedDesign]) -> str:
@@ -30,74 +46,115 @@ def summarize_designs(designs: Sequence[EvaluatedDesign], upgraded: Sequence[Eva
     sentences = [winner]
     if upgraded and (upgraded_winner := _describe_winner(upgraded)):
         sentences.append(f"With upgraded clients: {upgraded_winner}")
-    if not winner or any(design.n_plus_one != "holds" for design in designs):
+    if all(design.usual_failures for design in designs):
+        sentences.insert(0, "Every design fails requests even without a failure")
+    elif not winner or any(design.headroom.first_limit.status != "holds" for design in designs):
         sentences.append(_describe_n_plus_one(designs))
     return ". ".join(filter(None, sentences))
 
 
 def _describe_winner(designs: Sequence[EvaluatedDesign]) -> str:
-    """Rank by what users lose, then by latency, then by the bill. Empty if there is nothing to rank."""
-    has_chains = any(design.requests for design in designs)
-    get_loss = _get_failed_share if has_chains else _get_downtime
-    if len(designs) < 2 or any(math.isnan(get_loss(design)) for design in designs):
+    """Return an empty string if there is nothing to rank."""
+    if len(designs) < 2:
         return ""
-    most_reliable = _select_lowest(designs, get_loss, _SAME_LOSS_RATIO)
-    fastest = _select_lowest(most_reliable, _get_p99_ms, _SAME_LATENCY_RATIO)
+    return _rank_by_requests(designs) if any(d.requests for d in designs) else _rank_by_downtime(designs)
+
+
+def _rank_by_requests(designs: Sequence[EvaluatedDesign]) -> str:
+    """Rank by the failed requests of all chains, then by the chains that lack N+1, by latency, and by the bill."""
+    if any(math.isnan(design.failed_request_fraction) for design in designs):
+        return ""
+    most_reliable = _select_lowest(designs, _get_failed_share)
+    fewest_flaws = min(map(_count_flaws, most_reliable))
+    safest = [design for design in most_reliable if _count_flaws(design) == fewest_flaws]
+    limit_ms = _SAME_LATENCY_RATIO * min(design.chain_p99_ms for design in safest)
+    fastest = [design for design in safest if not design.chain_p99_ms > limit_ms]
     best = _find_cheapest(fastest)
-    equal = f"The designs are equal in {'failed requests' if has_chains else 'downtime'}"
-    if rival := _find_rival(designs, most_reliable, get_loss):
-        return _describe_lower_loss(best, rival, has_chains)
-    if rival := _find_rival(designs, fastest, _get_p99_ms):
-        latency = f'a p99 of {_format_ms(best)}, against {_format_ms(rival)} with "{rival.label}"'
-        return f'{equal}, and "{best.label}" is fastest: {latency}, {_describe_price(best, rival)}'
-    savings = [design.compute_extra_cost(best) or 0.0 for design in designs]
-    if max(savings) < 1:
-        return equal
-    return f'{equal}, and "{best.label}" is cheapest, by up to {max(savings):,.0f} USD per month'
-
-
-def _describe_lower_loss(best: EvaluatedDesign, rival: EvaluatedDesign, has_chains: bool) -> str:
-    if has_chains:
-        claim = f"fails the fewest requests: {format_failed_share(best.failed_request_fraction)}"
-        other = format_failed_share(rival.failed_request_fraction)
-    else:
-        claim = (
-            f"has the least downtime: {format_cell(_get_downtime(best))} minutes per year over all services"
+    equal = "The designs are equal in failed requests"
+    if rival := _find_rival(designs, most_reliable, _get_failed_share):
+        share, other = (format_failed_share(design.failed_request_fraction) for design in (best, rival))
+        sentence = (
+            f'"{best.label}" fails the fewest requests: {share}, against {other} {_contrast(best, rival)}'
         )
-        other = format_cell(_get_downtime(rival))
-    sentence = f'"{best.label}" {claim}, against {other} with "{rival.label}", {_describe_price(best, rival)}'
-    services = (design.result.services[name] for design in (best, rival) for name in design.promised_services)
-    if any(service.unrated for service in services):
-        sentence += ". That leaves out the components without a failure rate"
-    return sentence
+        if worse := [change.name for change in list_request_changes(rival, best) if change.is_worse]:
+            sentence += f", but more requests to {format_name_list(worse)} fail"
+        return sentence + _mention_unrated(best, rival)
+    if rival := _find_rival(designs, safest, _count_flaws):
+        shared = {finding.service for finding in best.failing_findings}
+        flaw = min(rival.failing_findings, key=lambda finding: finding.service in shared)
+        claim = f'"{best.label}" is safest, {_describe_price(best, rival)}'
+        return f'{claim}: with "{rival.label}", {describe_finding(flaw)}'
+    if rival := _find_rival(designs, fastest, lambda design: design.chain_p99_ms):
+        p99, other = (f"{format_cell(design.chain_p99_ms)} ms" for design in (best, rival))
+        return f'{equal}, and "{best.label}" is fastest: a p99 of {p99}, against {other} {_contrast(best, rival)}'
+    return equal + _describe_saving(designs)
+
+
+def _rank_by_downtime(designs: Sequence[EvaluatedDesign]) -> str:
+    """Rank by the first service in which the designs differ. Applications come first, and the worst first."""
+    if any(design.worst_service is None for design in designs):
+        return ""
+    applications = {workload.name for workload in designs[0].topology.applications}
+    worst_shares = {
+        name: max(_get_unavailability(name, design) for design in designs)
+        for name in designs[0].distinct_services
+        if all(name in design.services and not design.services[name].unknown for design in designs)
+    }
+    for name in sorted(worst_shares, key=lambda name: (name not in applications, -worst_shares[name])):
+        measure = partial(_get_unavailability, name)
+        winners = _select_lowest(designs, measure)
+        if rival := _find_rival(designs, winners, measure):
+            best = _find_cheapest(winners)
+            minutes, other = (format_cell(d.services[name].downtime_minutes_per_year) for d in (best, rival))
+            claim = f'"{best.label}" has the least downtime of {name}: {minutes} minutes per year'
+            return f"{claim}, against {other} {_contrast(best, rival)}{_mention_unrated(best, rival)}"
+    return "The designs are equal in downtime" + _describe_saving(designs)
+
+
+def _contrast(best: EvaluatedDesign, rival: EvaluatedDesign) -> str:
+    return f'with "{rival.label}", {_describe_price(best, rival)}'
+
+
+def _mention_unrated(*designs: EvaluatedDesign) -> str:
+    services = (design.services[name] for design in designs for name in list_promised_services(design))
+    is_partial = any(service.unrated for service in services)
+    return ". That leaves out the components without a failure rate" if is_partial else ""
+
+
+def _describe_saving(designs: Sequence[EvaluatedDesign]) -> str:
+    best = _find_cheapest(designs)
+    saving = max(design.compute_extra_cost(best) or 0.0 for design in designs)
+    if saving < 1:
+        return ""
+    return (
+        f', and "{best.label}" is cheapest, by up to {saving:,.0f} USD per month{_mention_unpriced(*designs)}'
+    )
+
+
+def _mention_unpriced(*designs: EvaluatedDesign) -> str:
+    """Qualify a difference in cost, unless the designs lack the same prices."""
+    is_partial = len({design.cost.missing for design in designs}) > 1
+    return ", without the items that have no price" if is_partial else ""
+
+
+def _count_flaws(design: EvaluatedDesign) -> int:
+    return len(design.failing_findings)
 
 
 def _get_failed_share(design: EvaluatedDesign) -> float:
     return design.failed_request_fraction
 
 
-def _get_downtime(design: EvaluatedDesign) -> float:
-    """Return the minutes per year of all services; NaN if no failure rate determines them."""
-    if design.find_least_available() is None or design.downtime_min_per_year is None:
-        return math.nan
-    return design.downtime_min_per_year
-
-
-def _get_p99_ms(design: EvaluatedDesign) -> float:
-    """Return the p99 latency of the slowest chain. Without chains, latency decides nothing."""
-    return design.chain_p99_ms if design.requests else 0.0
-
-
-def _format_ms(design: EvaluatedDesign) -> str:
-    return f"{format_cell(_get_p99_ms(design))} ms"
+def _get_unavailability(service: str, design: EvaluatedDesign) -> float:
+    return design.services[service].unavailability
 
 
 def _select_lowest(
-    designs: Sequence[EvaluatedDesign], measure: Callable[[EvaluatedDesign], float], ratio: float
+    designs: Sequence[EvaluatedDesign], measure: Callable[[EvaluatedDesign], float]
 ) -> list[EvaluatedDesign]:
-    """Return the designs that are within `ratio` of the lowest. An unknown value excludes none."""
-    limit = ratio * min(map(measure, designs))
-    return [design for design in designs if not measure(design) > limit]
+    """Return the designs whose share is no worse than the lowest."""
+    lowest = min(map(measure, designs))
+    return [design for design in designs if not is_worse(measure(design), lowest)]
 
 
 def _find_rival(
@@ -125,32 +182,30 @@ def _describe_price(design: EvaluatedDesign, rival: EvaluatedDesign) -> str:
         price = f"for {abs(extra):,.0f} USD {'less' if extra < 0 else 'more'} per month"
     else:
         price = "at the same cost"
-    if design.result.total.missing != rival.result.total.missing:
-        price += ", without the items that have no price"
-    return price
+    return price + _mention_unpriced(design, rival)
 
 
 def _describe_n_plus_one(designs: Sequence[EvaluatedDesign]) -> str:
-    period = span(designs[0].result.horizon)
-    if lasting := [design.label for design in designs if design.n_plus_one == "holds"]:
-        return f"N+1 capacity holds for {period} with: {format_name_list(lasting)}"
-    if undated := [design.label for design in designs if design.n_plus_one not in ("ends", "lost")]:
+    period = span(designs[0].conditions.horizon_s)
+    limits = {design.label: design.headroom.first_limit for design in designs}
+    lasting = [design for design in designs if limits[design.label].status == "holds"]
+    if proven := [design.label for design in lasting if design.are_chains_proven]:
+        return f"N+1 capacity holds for {period} with: {format_name_list(proven)}"
+    if undated := [label for label, limit in limits.items() if limit.status not in ("ends", "lost")]:
         return f"Whether N+1 capacity holds for {period} is unknown for: {format_name_list(undated)}"
-    if all(design.n_plus_one == "lost" for design in designs):
+    if all(limit.status == "lost" for limit in limits.values()):
         return "No design has N+1 capacity today"
-    last_day = max(design.n_plus_one_date for design in designs if design.n_plus_one_date)
-    longest = format_name_list(design.label for design in designs if design.n_plus_one_date == last_day)
+    last_day = max(limit.date for limit in limits.values() if limit.date)
+    longest = format_name_list(label for label, limit in limits.items() if limit.date == last_day)
     return f"No design keeps N+1 capacity for {period}. The last to lose it: {longest}, on {last_day}"
 
 
 def summarize_promises(designs: Sequence[EvaluatedDesign], objective: float) -> str:
     """Compare the first design with the cheapest of those that miss the objective least often."""
     first = designs[0]
-    if unknown := [design.label for design in designs if math.isnan(design.monthly_miss_probability)]:
+    if unknown := [design.label for design in designs if math.isnan(find_miss_probability(design))]:
         return f"Whether {format_objective(objective)} is met is unknown for: {format_name_list(unknown)}"
-    best = _find_cheapest(
-        _select_lowest(designs, lambda design: design.monthly_miss_probability, _SAME_LOSS_RATIO)
-    )
+    best = _find_cheapest(_select_lowest(designs, find_miss_probability))
     title = _describe_worst_promise(first, objective)
     if best is not first:
         return f"{title}. {_describe_worst_promise(best, objective)}, {_describe_price(best, first)}"
@@ -158,6 +213,6 @@ def summarize_promises(designs: Sequence[EvaluatedDesign], objective: float) -> 
 
 
 def _describe_worst_promise(design: EvaluatedDesign, objective: float) -> str:
-    worst = max((design.result.services[name] for name in design.promised_services), key=get_miss_probability)
+    worst = max((design.services[name] for name in list_promised_services(design)), key=get_miss_probability)
     missed = f"{format_objective(objective)} in {format_miss(worst)} of months"
     return f'In the design "{design.label}", {worst.service} misses {missed}'

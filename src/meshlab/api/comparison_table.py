@@ -13,13 +13,14 @@ from enum import Enum, auto
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from meshlab.api.evaluated_design import EvaluatedDesign
+from meshlab.api.comparison_answer import find_miss_probability
 from meshlab.api.promise_text import format_chance, format_miss, get_miss_probability
 from meshlab.api.result import SHOWN, format_cell
-from meshlab.planning.chains import HEADINGS, ChainSummary
-from meshlab.planning.explore.measures import COMPARED_REQUEST_TYPES
-from meshlab.planning.latency.hops import format_failed_share
-from meshlab.planning.report.chapters.redundancy import describe_status
+from meshlab.capacity.chains import HEADINGS
+from meshlab.capacity.evaluated_design import EvaluatedDesign, is_worse
+from meshlab.capacity.explore.measures import COMPARED_REQUEST_TYPES
+from meshlab.capacity.report.chapters.redundancy import describe_status
+from meshlab.simulate.paths.hops import format_failed_share
 from meshlab.views.plots.design_bars import BarSeries
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ _FAILED_HEADING = "failed requests"
 _COST_HEADING = "cost (USD/month)"
 _LATENCY_NOISE = 0.05
 _MEANINGS = {"●": "better", "▲": "worse", "◆": "other", "✖": "fails"}
-_REPLICAS, _LOAD, _LIMIT, _DOWNTIME, _COST = HEADINGS
+_REPLICAS, _SURVIVES, _LOAD, _LIMIT, _DOWNTIME, _COST = HEADINGS
 
 
 class Reading(NamedTuple):
@@ -40,10 +41,15 @@ class Reading(NamedTuple):
     value: float = math.nan
     noise: float = 0.0
     """The relative difference that sampling alone can cause."""
+    share: float = math.nan
+    """The share of the time or of the requests that is lost. `is_worse` then decides whether it is worse."""
 
     def differs_from(self, other: Reading) -> bool:
         is_noise = self.noise > 0 and math.isclose(self.value, other.value, rel_tol=self.noise)
         return self.text != other.text and not is_noise
+
+    def is_worse_than(self, other: Reading) -> bool:
+        return self.value > other.value if math.isnan(self.share) else is_worse(self.share, other.share)
 
 
 _UNKNOWN = Reading("unknown")
@@ -81,12 +87,12 @@ class Quantity:
         first = self.readings[0]
         cells = []
         for reading in self.readings:
-            text, value = reading.text, reading.value
+            text = reading.text
             if not reading.differs_from(first) or text.startswith("✖"):
                 cells.append(text)
-            elif value < first.value:
+            elif first.is_worse_than(reading):
                 cells.append(f"● {text}")
-            elif value > first.value:
+            elif reading.is_worse_than(first):
                 cells.append(f"▲ {text}")
             else:
                 cells.append(f"◆ {text}")
@@ -117,7 +123,7 @@ def list_request_types(designs: Sequence[EvaluatedDesign]) -> list[str]:
     return [
         request
         for request in COMPARED_REQUEST_TYPES
-        if any(design.get_p99_ms(request) is not None for design in designs)
+        if any(request in design.control_plane_p99_ms for design in designs)
     ]
 
 
@@ -138,14 +144,18 @@ def list_quantities(designs: Sequence[EvaluatedDesign], *, has_objective: bool) 
         quantities.append(compare("p99, slowest chain", _read_chain_p99, Shown.ALWAYS))
     else:
         quantities.append(compare("most downtime (min/year)", _read_worst_downtime, Shown.ALWAYS))
-        quantities.append(compare("downtime of all services (min/year)", _read_downtime, Shown.IF_DIFFERENT))
+        for name in dict.fromkeys(name for design in designs for name in design.distinct_services):
+            if name not in chain_names:
+                quantities.append(
+                    compare(f"{name}: {_DOWNTIME}", partial(_read_downtime, name), Shown.IF_DIFFERENT)
+                )
     for name in chain_names:
         quantities += _compare_chain(designs, name, has_objective)
         quantities += p99s.get(name, ())
     for request in list_request_types(designs):
         shown = Shown.NEVER if has_requests else Shown.IF_DIFFERENT
         quantities.append(compare(f"p99 of {request}", partial(_read_request_p99, request), shown))
-    is_at_risk = any(design.n_plus_one != "holds" for design in designs)
+    is_at_risk = any(design.headroom.first_limit.status != "holds" for design in designs)
     capacity = compare("N+1 capacity", _read_n_plus_one, Shown.ALWAYS if is_at_risk else Shown.IF_DIFFERENT)
     quantities.append(capacity)
     quantities.append(compare("machines", _read_machines, Shown.IF_DIFFERENT))
@@ -209,7 +219,7 @@ def list_plotted_series(designs: Sequence[EvaluatedDesign], *, has_objective: bo
     if any(design.requests for design in designs):
         rows += [compare(_FAILED_HEADING, _read_failed_share), _select_plotted_p99(designs)]
     else:
-        rows.append(compare("minutes down per year, all services", _read_downtime))
+        rows.append(compare("most minutes down per year", _read_worst_downtime))
         for request in list_request_types(designs)[:1]:
             rows.append(compare(f"p99 of {request}", partial(_read_request_p99, request)))
     rows.append(compare("USD per month", _read_cost))
@@ -218,6 +228,7 @@ def list_plotted_series(designs: Sequence[EvaluatedDesign], *, has_objective: bo
 
 def _compare_chain(designs: Sequence[EvaluatedDesign], name: str, has_objective: bool) -> list[Quantity]:
     shown_by_heading = {
+        _SURVIVES: Shown.IF_DIFFERENT,
         _DOWNTIME: Shown.IF_DIFFERENT,
         _LOAD: Shown.IF_DIFFERENT,
         MISS_HEADING: Shown.IF_DIFFERENT,
@@ -237,22 +248,27 @@ def _read_chain(design: EvaluatedDesign, name: str) -> dict[str, Reading]:
     chain = next((chain for chain in design.chains if chain.workload.name == name), None)
     if chain is None:
         return {}
-    values = _get_chain_values(chain)
+    values = {
+        _SURVIVES: None if chain.survives is None else -chain.survives,
+        _LOAD: chain.load_after_loss,
+        _DOWNTIME: chain.downtime_min_per_year,
+        _COST: chain.usd_per_month,
+    }
     readings = {}
     for heading, text in zip(HEADINGS, chain.format_cells(), strict=True):
         value = values.get(heading)
         readings[heading] = Reading(text, math.nan if value is None else value)
     if service := chain.availability:
-        readings[MISS_HEADING] = Reading(format_miss(service), get_miss_probability(service))
+        readings[MISS_HEADING] = _to_loss(format_miss(service), get_miss_probability(service))
+        if not service.unknown:
+            readings[_DOWNTIME] = readings[_DOWNTIME]._replace(share=service.unavailability)
     if year := design.requests.get(name):
-        readings[_FAILED_HEADING] = Reading(year.describe(), year.failed_fraction)
+        readings[_FAILED_HEADING] = _to_loss(year.describe(), year.failed_fraction)
     return readings
 
 
-def _get_chain_values(chain: ChainSummary) -> dict[str, float | None]:
-    has_spare = chain.serving > chain.needed
-    load = chain.load_after_loss if has_spare else math.inf
-    return {_LOAD: load, _DOWNTIME: chain.downtime_min_per_year, _COST: chain.usd_per_month}
+def _to_loss(text: str, share: float) -> Reading:
+    return Reading(text, share, share=share)
 
 
 def _to_latency(ms: float | None) -> Reading:
@@ -268,53 +284,54 @@ def _read_chain_p99(design: EvaluatedDesign) -> Reading:
 
 
 def _read_request_p99(request: str, design: EvaluatedDesign) -> Reading:
-    return _to_latency(design.get_p99_ms(request))
+    return _to_latency(design.control_plane_p99_ms.get(request))
 
 
 def _read_failed_share(design: EvaluatedDesign) -> Reading:
     share = design.failed_request_fraction
     if math.isnan(share):
         return _UNKNOWN if design.requests else _ABSENT
-    return Reading(format_failed_share(share), share)
+    return _to_loss(format_failed_share(share), share)
 
 
 def _read_miss(design: EvaluatedDesign) -> Reading:
-    chance = design.monthly_miss_probability
-    return _UNKNOWN if math.isnan(chance) else Reading(format_chance(chance), chance)
+    chance = find_miss_probability(design)
+    return _UNKNOWN if math.isnan(chance) else _to_loss(format_chance(chance), chance)
 
 
-def _read_downtime(design: EvaluatedDesign) -> Reading:
-    minutes = design.downtime_min_per_year
-    if minutes is None or design.find_least_available() is None:
-        return _UNKNOWN
-    is_lower_bound = any(design.result.services[name].unrated for name in design.services)
-    return Reading(f"{'at least ' if is_lower_bound else ''}{format_cell(minutes)}", minutes)
+def _read_downtime(name: str, design: EvaluatedDesign) -> Reading:
+    service = design.services.get(name)
+    if service is None or service.unknown:
+        return _UNKNOWN if service else _ABSENT
+    minutes = service.downtime_minutes_per_year
+    text = f"{'at least ' if service.unrated else ''}{format_cell(minutes)}"
+    return Reading(text, minutes, share=service.unavailability)
 
 
 def _read_worst_downtime(design: EvaluatedDesign) -> Reading:
-    worst = design.find_least_available()
+    worst = design.worst_service
     if worst is None:
         return _UNKNOWN
-    minutes = worst.downtime_minutes_per_year
-    text = f"{worst.service}: {'at least ' if worst.unrated else ''}{format_cell(minutes)}"
-    if worst.upgraded:
-        text += f"; upgraded: {_read_worst_downtime(design.assume_upgraded()).text}"
-    return Reading(text, minutes)
+    reading = _read_downtime(worst.service, design)
+    upgraded = f"; upgraded: {_read_worst_downtime(design.upgraded).text}" if worst.upgraded else ""
+    return reading._replace(text=f"{worst.service}: {reading.text}{upgraded}")
 
 
 def _read_status(design: EvaluatedDesign) -> Reading:
-    headroom = design.result.headroom
-    return Reading(describe_status(headroom.first_limit)) if headroom else _UNKNOWN
+    limit = design.headroom.first_limit
+    text = describe_status(limit)
+    is_unproven = limit.status in ("holds", "no-growth-data") and not design.are_chains_proven
+    return Reading("▲ partly unknown" if is_unproven else text)
 
 
 def _read_n_plus_one(design: EvaluatedDesign) -> Reading:
     """The status without its own mark, which would look like a comparison. A later end is better."""
+    limit = design.headroom.first_limit
     text = _read_status(design).text.lstrip("●▲✖○ ")
     # Lower values are better, so the date is negated.
-    if design.n_plus_one == "holds":
+    if limit.status == "holds":
         return Reading(text, -math.inf)
-    day = design.n_plus_one_date
-    return Reading(text, -day.toordinal() if day else math.nan)
+    return Reading(text, -limit.date.toordinal() if limit.date else math.nan)
 
 
 def _read_machines(design: EvaluatedDesign) -> Reading:
@@ -325,4 +342,4 @@ def _read_cost(design: EvaluatedDesign) -> Reading:
     usd = design.usd_per_month
     if usd is None:
         return _UNKNOWN
-    return Reading(f"{'at least ' if design.result.total.missing else ''}{format_cell(usd)}", usd)
+    return Reading(f"{'at least ' if design.cost.missing else ''}{format_cell(usd)}", usd)

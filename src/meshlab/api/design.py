@@ -23,8 +23,9 @@ from meshlab.api.project.spec_file import (
     record_save,
 )
 from meshlab.api.result import finish_plot, raise_missing_attribute, shorten
-from meshlab.keywords import accepts_spec_keys
+from meshlab.base.keywords import accepts_spec_keys
 from meshlab.model import Component, InputError, Link, Topology, UnknownComponent
+from meshlab.model.reference_date import resolve_date
 from meshlab.model.spec.schemas import cluster as schema
 from meshlab.model.spec.schemas.base import SpecModel
 from meshlab.model.spec.schemas.component import ComponentSpec
@@ -32,7 +33,6 @@ from meshlab.model.spec.schemas.workloads import WorkloadSpec
 from meshlab.model.spec.talos_options import without_private_patches
 from meshlab.model.tables.loading import find_table_files
 from meshlab.model.topology import get_stated_components
-from meshlab.planning.reference_date import resolve_date
 
 if TYPE_CHECKING:
     import networkx as nx
@@ -67,6 +67,7 @@ def get_topology_fields(topology: Topology) -> dict[str, Any]:
 
 def _describe_design(topology: Topology) -> tuple[object, ...]:
     """Return the spec and the files that it uses, in a form that does not depend on where it is saved."""
+    topology = topology.keep_versions(topology.versions)  # A saved copy states them.
     table_files = [[file.resolve() for file in find_table_files(topology, key)] for key in edits.TABLE_KEYS]
     return edits.relocate_files(topology, Path()) | {"usage": None}, table_files
 
@@ -374,12 +375,12 @@ class Design(Topology):
             if message := describe_stranded_rows(self, edited):
                 warnings.warn(message, UserWarning, stacklevel=3)  # past `accepts_spec_keys`
         if edited.tables.usage != self.tables.usage:
-            from meshlab.planning.inputs import with_spec_usage
-            from meshlab.planning.usage.batches import without_usage
+            from meshlab.capacity.inputs import with_spec_usage
+            from meshlab.capacity.usage.batches import without_usage
 
             return with_spec_usage(without_usage(edited))
         if self.inputs.batches and name in self and fields.get("name"):
-            from meshlab.planning.usage.batches import follow_rename
+            from meshlab.capacity.usage.batches import follow_rename
 
             return replace(edited, inputs=follow_rename(edited.inputs, name, str(fields["name"])))
         return edited

@@ -24,7 +24,7 @@ def summarize_design(design: Topology) -> list[str]:
     if assumed_count := sum(len(component.gaps) for component in design):
         lines.append(f"Assumed values: {assumed_count} (see .gaps)")
     if design.inputs.batches:
-        from meshlab.planning.usage.readings import describe_readings
+        from meshlab.capacity.usage.readings import describe_readings
 
         lines += describe_readings(design)
     return lines

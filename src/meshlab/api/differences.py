@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
 from meshlab.api.result import MAX_REPR_LENGTH, Result, as_warnings, shorten
+from meshlab.base.messages.sanitize import sanitize_text
+from meshlab.importers.snapshot import Snapshot
+from meshlab.importers.snapshot.changes.comparison import STATE, SnapshotComparison
+from meshlab.importers.snapshot.changes.fields import Difference
+from meshlab.importers.snapshot.changes.interface import format_object
+from meshlab.importers.snapshot.files import read_snapshot
 from meshlab.model import InputError, Topology
-from meshlab.model.messages.sanitize import sanitize_text
-from meshlab.model.snapshot import Snapshot
-from meshlab.model.snapshot.changes.comparison import STATE, SnapshotComparison
-from meshlab.model.snapshot.changes.fields import Difference
-from meshlab.model.snapshot.changes.interface import format_object
-from meshlab.model.snapshot.files import read_snapshot
 from meshlab.model.spec import load
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
-from meshlab.model.errors import Problem
+from meshlab.base.errors import Problem
 
 _MAX_LISTED_KEYS = 10
 _MISSING_LINK_PATTERN = re.compile(r"no link connects (\S+) and (\S+)")

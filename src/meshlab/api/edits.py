@@ -18,12 +18,16 @@ from meshlab.api import machine_edits, site_edits
 from meshlab.api.edit_errors import adapt_problems
 from meshlab.api.spec_values import keep_spreads
 from meshlab.api.spec_values import to_yaml_value as to_yaml_value
+from meshlab.base.errors import Problem
+from meshlab.capacity.cost.offers import build_machine, find_offer
+from meshlab.capacity.relocation import find_site, move_machine, needs_conversion, relocate
 from meshlab.model import InputError, Link, Machine, Site, Topology, UnknownComponent, Zone
 from meshlab.model.assumptions.gaps import get_gap_value, record_assumed_values
 from meshlab.model.components import Application, Uplink
-from meshlab.model.errors import Problem
 from meshlab.model.hardware.instances import get_instance_size
 from meshlab.model.platform.chain_data import find_files_folder
+from meshlab.model.platform.chain_names import keep_replica_names
+from meshlab.model.reference_date import resolve_date
 from meshlab.model.spec import build
 from meshlab.model.spec.profile_file import read_profiles
 from meshlab.model.spec.schemas.workloads import ApplicationSpec, WorkloadSpec
@@ -36,9 +40,6 @@ from meshlab.model.spec.writing.write import to_spec_dict
 from meshlab.model.tables.loading import find_table_files
 from meshlab.model.tables.validation import COLUMNS
 from meshlab.model.topology import get_stated_components
-from meshlab.planning.cost.offers import build_machine, find_offer
-from meshlab.planning.reference_date import resolve_date
-from meshlab.planning.relocation import find_site, move_machine, needs_conversion, relocate
 
 Entry = dict[str, Any]
 
@@ -372,13 +373,32 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
         machine_edits.join_peers(topology, spec, entry | {"name": name}, template=None)
     if changes.get("name"):
         _rename_references(spec, name, changes["name"])
-    return validate_spec(spec, context, topology.origin)
+    updated = validate_spec(spec, context, topology.origin)
+    if "machines" in changes and "replica-names" not in changes:
+        return _keep_replica_names(topology, updated, context)
+    return updated
+
+
+def _keep_replica_names(before: Topology, after: Topology, context: str) -> Topology:
+    """Return the edited topology, with `replica-names` for each chain whose replicas the edit would renumber."""
+    chains = {workload.name: workload for workload in before.workloads if workload.is_designed_chain}
+    named = after
+    for workload in after.workloads:
+        if (
+            workload.name in chains
+            and (kept := keep_replica_names(chains[workload.name], workload)) != workload
+        ):
+            named = named.with_component(kept)
+    return after if named is after else validate_spec(to_spec(named), context, before.origin)
 
 
 def _update_settings(topology: Topology, name: str, changes: Entry, context: str) -> Topology:
     """Change a settings section, or top-level keys if `name` is the cluster's."""
     if name != topology.name and name not in SETTINGS_SECTIONS:
         raise UnknownComponent(name, [*(component.name for component in topology), *SETTINGS_SECTIONS])
+    if name == "versions":
+        # This field of `Versions` is no key of a spec. It follows from the stated versions.
+        changes = {key: value for key, value in changes.items() if key != "stated-defaults"}
     spec = to_spec(topology)
     sections = (changes.get(section) for section in SETTINGS_SECTIONS.values())
     stated_keys = set(changes) if name in SETTINGS_SECTIONS else changes.keys() & {"overlay"}
@@ -433,7 +453,8 @@ def remove(topology: Topology, names: tuple[str, ...]) -> Topology:
     if orphaned_names:
         hint = "move the component to another machine with update(), or name it in remove() too"
         raise InputError.single(context, f"no machine would be left for {', '.join(orphaned_names)}", hint)
-    return validate_spec(to_spec(remaining_topology), context, topology.origin)
+    remaining = validate_spec(to_spec(remaining_topology), context, topology.origin)
+    return _keep_replica_names(topology, remaining, context)
 
 
 def _iter_entries(spec: Entry) -> Iterator[Entry]:

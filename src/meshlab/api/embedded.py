@@ -9,8 +9,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
+from meshlab.base.environment.extras import require_modules
 from meshlab.model import MeshlabError, Topology
-from meshlab.model.environment.extras import require_modules
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target

@@ -19,8 +19,8 @@ from meshlab.model.components import Uplink
 from meshlab.model.dependencies.edges import list_dependencies, list_dependency_notes
 from meshlab.model.network.internet import get_internet_routes, list_chain_sites
 from meshlab.model.network.reachability import path_components
-from meshlab.planning.latency.all_pairs import NEIGHBOUR
-from meshlab.planning.latency.network import WIREGUARD_DELAY
+from meshlab.simulate.paths.all_pairs import NEIGHBOUR
+from meshlab.simulate.paths.network import WIREGUARD_DELAY
 
 MAX_MACHINES = 1_000
 

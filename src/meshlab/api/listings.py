@@ -8,6 +8,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any, SupportsIndex, overload
 
 from meshlab.api.result import Table, build_frame
+from meshlab.base.units import UNITS
 from meshlab.model import Component, Link, Machine, Workload
 from meshlab.model.components import (
     Firewall,
@@ -19,12 +20,11 @@ from meshlab.model.components import (
     Site,
     Zone,
 )
-from meshlab.model.units import UNITS
 
 if TYPE_CHECKING:
     import pandas as pd
 
-    from meshlab.simulate import Scenario
+    from meshlab.simulate.scenario.scenario import Scenario
 
 Columns = Mapping[str, tuple[type, Callable[[Any], object]]]
 """The type of each column, and the function that gives its value for an item."""

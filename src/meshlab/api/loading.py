@@ -15,12 +15,12 @@ from meshlab.api.cluster import Cluster
 from meshlab.api.design import get_topology_fields
 from meshlab.api.listings import Records
 from meshlab.api.project.spec_file import find_spec, open_spec
-from meshlab.keywords import accepts_spec_keys
+from meshlab.base.keywords import accepts_spec_keys
+from meshlab.capacity.inputs import with_spec_usage
+from meshlab.importers.snapshot import Snapshot
 from meshlab.model import InputError, Machine, Topology, spec
 from meshlab.model.components import Overlay, Site, Zone
-from meshlab.model.snapshot import Snapshot
 from meshlab.model.spec.schemas.cluster import MachineSpec
-from meshlab.planning.inputs import with_spec_usage
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -62,7 +62,7 @@ def load(file: str | Path | Mapping[str, Any] | Topology | Snapshot | None = Non
         with NotebookProgressBar("Reading the spec"):
             return load(with_spec_usage(open_spec(path)))
     except InputError:
-        from meshlab.importers import detect_format
+        from meshlab.importers.table import detect_format
 
         is_file = os.path.isfile(path)  # noqa: PTH113 - Path.is_file raises on an overlong name
         if is_file and (notation := detect_format(Path(path))):
@@ -159,8 +159,8 @@ def starter() -> Cluster:
     >>> meshlab.starter().size_workers().status
     'ends'
     """
-    from meshlab.planning.reference_date import today
-    from meshlab.planning.usage.sample import build_sample_usage
+    from meshlab.capacity.usage.sample import build_sample_usage
+    from meshlab.model.reference_date import today
 
     return load(spec.data_file("starter.yaml")).with_inputs(usage=build_sample_usage(today()))
 

@@ -11,8 +11,8 @@ import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+from meshlab.base.environment.package_data import bundled_path
 from meshlab.model import MeshlabError
-from meshlab.model.environment.package_data import bundled_path
 
 _CELL_MARKER = re.compile(r"^# %%( \[markdown\])?(?: tags=(.+))?\n", re.MULTILINE)
 _METADATA = {

@@ -10,10 +10,9 @@ from meshlab.api.result import SHOWN, build_frame
 if TYPE_CHECKING:
     import pandas as pd
 
-    from meshlab.planning.purchasing.ledger import LedgerEntry
-    from meshlab.planning.purchasing.schedule import Order, Schedule
+    from meshlab.capacity.purchasing.ledger import LedgerEntry
+    from meshlab.capacity.purchasing.schedule import Order, Schedule
 
-_ORDERS_ALWAYS_SHOWN = 4
 _MAX_SHOWN_ORDERS = 6
 
 
@@ -39,7 +38,9 @@ def build_order_frame(schedule: Schedule) -> pd.DataFrame:
 def format_order_frame(schedule: Schedule) -> pd.DataFrame:
     """Return `build_order_frame` for display, with words where an order buys no hardware."""
     frame = build_order_frame(schedule).astype({"order_by": str, "needed_by": str})
-    frame = frame.drop(columns=["usd_per_month", "purchase_usd"])
+    frame = frame.drop(columns=["usd_per_month", "purchase_usd"]).rename(
+        columns=lambda c: c.replace("_", " ")
+    )
     heading = "bill afterwards, at least" if schedule.has_unpriced_items else "bill afterwards"
     frame[f"{heading} (USD/month)"] = [_format_bill(order) for order in schedule.orders]
     if schedule.usd_purchases:
@@ -51,21 +52,13 @@ def format_order_frame(schedule: Schedule) -> pd.DataFrame:
 
 
 def fold_orders(schedule: Schedule) -> list[str]:
-    """Return which rows of `format_order_frame` a display collapses: never an order that is late or due first."""
+    """Return which rows of `format_order_frame` a display collapses: never a late, the first or the next one."""
     first_day = min((order.order_by for order in schedule.orders), default=None)
     nouns = []
     for position, order in enumerate(schedule.orders):
-        is_urgent = order.is_late or order.order_by == first_day
+        is_urgent = order.is_late or order.order_by == first_day or order is schedule.urgent
         nouns.append(SHOWN if is_urgent or position < _MAX_SHOWN_ORDERS else "later order")
     return nouns
-
-
-def describe_next_order(schedule: Schedule) -> str:
-    """Return the next step, with the order's number instead of a description that the table repeats."""
-    text = schedule.next_order
-    for number, order in enumerate(schedule.orders[:_ORDERS_ALWAYS_SHOWN], 1):
-        text = text.replace(f": {order.description} (", f": order {number} (")
-    return text
 
 
 def _format_bill(order: Order) -> str:

@@ -9,14 +9,13 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping, Sequence
 
-from meshlab.api.result import as_warnings, format_name_list
-from meshlab.availability.exact.promise import Promise, compute_budget
-from meshlab.availability.exact.services import ServiceAvailability
-from meshlab.availability.trees.client_faults import find_main_cause
+from meshlab.api.result import format_name_list
 from meshlab.model import Topology
 from meshlab.model.chains.load import build_chain_load
-from meshlab.model.chains.serving import count_serving, is_always_overloaded
 from meshlab.model.platform.chain_service import ChainService
+from meshlab.simulate.availability.exact.promise import Promise, compute_budget
+from meshlab.simulate.availability.exact.services import ServiceAvailability
+from meshlab.simulate.availability.trees.client_faults import find_main_cause
 
 SMALLEST_SHOWN = 1e-5
 
@@ -83,25 +82,12 @@ def describe_causes(service: ServiceAvailability) -> str:
     return f"{' + '.join(events)}: {format_chance(min(chance, promise.miss_probability))}"
 
 
-def list_overloaded_chains(topology: Topology, names: Iterable[str]) -> list[str]:
-    """Return the chains among some services whose peak overloads them even without a failure."""
-    chains = _select_chains(topology, names)
-    return [chain.main.name for chain in chains if is_always_overloaded(topology, chain.main)]
-
-
-def warn_of_overload(names: Sequence[str]) -> str:
-    """Return the sentence that opens a title if chains are always overloaded; empty if none is."""
-    if not names:
-        return ""
-    return f"Even without a failure, the peak overloads {format_name_list(names, 3)}. Apart from that: "
-
-
 def list_promise_notes(
     topology: Topology, services: Mapping[str, ServiceAvailability], objective: float
 ) -> list[str]:
     """Return the assumptions behind the probabilities."""
     chains = _select_chains(topology, services)
-    notes = _list_overload_notes(topology, chains)
+    notes = _list_unknown_loads(topology, chains)
     if without_restarts := [w.name for chain in chains for w in chain.workloads if not w.planned_restarts]:
         notes.append(
             f"No planned restarts are counted for {format_name_list(without_restarts)}. "
@@ -114,30 +100,10 @@ def list_promise_notes(
     return notes
 
 
-def _list_overload_notes(topology: Topology, services: Sequence[ChainService]) -> list[str]:
-    """Return the notes on chains that count as up with too few replicas for their peak, or perhaps too few."""
-    notes: list[str] = []
-    unknown = []
-    for service in services:
-        chain = service.main
-        load = build_chain_load(topology, chain)
-        serving = count_serving(topology, chain)
-        if is_always_overloaded(topology, chain):
-            notes.append(f"{chain.name} counts as up, although {load.describe(serving)}.")
-        elif serving <= service.needed:
-            continue
-        elif not load.is_known:
-            unknown.append(chain.name)
-        elif load.is_overloaded(service.needed):
-            needed = next(count for count in range(1, load.replicas + 1) if not load.is_overloaded(count))
-            notes.append(
-                f"{chain.name} counts as up with fewer than {needed} replicas, although its peak overloads them. "
-                f"To count that as downtime, set `min-ready: {needed}`."
-            )
-    notes = list(as_warnings(notes))
-    if unknown:
-        notes.append(
-            "A degraded or overloaded chain counts as up. To count the loss of a replica as downtime, raise "
-            f"`min-ready` of {format_name_list(unknown)}."
-        )
-    return notes
+def _list_unknown_loads(topology: Topology, services: Sequence[ChainService]) -> list[str]:
+    """Return a note on the chains with a spare replica, whose loss may overload the others."""
+    loads = {service.main.name: build_chain_load(topology, service.main) for service in services}
+    spared = (service.main.name for service in services if len(service.machines) > service.needed)
+    if unknown := [name for name in spared if not loads[name].is_known]:
+        return [f"The load of {format_name_list(unknown)} is unknown, so no overload counts as downtime."]
+    return []

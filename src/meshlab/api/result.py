@@ -18,11 +18,11 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, overload
 
 from meshlab.api import arguments, saving
-from meshlab.model.environment.manual import resolve_references
-from meshlab.model.messages.guesses import suggest_by_meaning
-from meshlab.model.messages.sanitize import format_count
-from meshlab.model.messages.warning_note import WarningNote
-from meshlab.model.units import humanize_duration
+from meshlab.base.environment.manual import resolve_references
+from meshlab.base.messages.guesses import suggest_by_meaning
+from meshlab.base.messages.sanitize import format_count
+from meshlab.base.messages.warning_note import WarningNote
+from meshlab.base.units import humanize_duration
 from meshlab.views.terminal import MAX_NOTES, SCREEN_LINES, SCREEN_WIDTH, count_screen_lines
 from meshlab.views.text_table import text_table
 
@@ -161,11 +161,6 @@ class Result(ABC):
         """Assumptions and limits that apply to this answer, those with the most effect first."""
         return ()
 
-    @property
-    def _heading(self) -> str:
-        """The title above the table; override it where the title repeats a row."""
-        return self.title
-
     def _display_frame(self) -> pd.DataFrame:
         """Return the table to display. An override may select and format columns and sort rows, but keeps every row."""
         frame: pd.DataFrame = getattr(self, self._displayed_frame_method)()
@@ -216,7 +211,7 @@ class Result(ABC):
         """
         cells = _drop_empty_columns(_format_frame(frame.head(_MAX_REPR_ROWS)))
         paragraphs = self._list_paragraphs()
-        title = shorten(self._heading, _MAX_TITLE_LENGTH)
+        title = shorten(self.title, _MAX_TITLE_LENGTH)
         all_notes = self.notes
         leading_notes = all_notes[: self._leading_note_count]
         shown_notes = [*leading_notes, *self._split_notes()[0]]
@@ -248,7 +243,7 @@ class Result(ABC):
         return render(row_count, note_count), row_count == len(frame)
 
     def _repr_html_(self) -> str:
-        from meshlab.reporting.html import keep_dates_whole, render_message
+        from meshlab.base.reporting.html import keep_dates_whole, render_message
         from meshlab.views.links import link_manual
 
         caveat, answer = self._split_heading()
@@ -260,7 +255,7 @@ class Result(ABC):
 
     def _split_heading(self) -> tuple[str, str]:
         """Return the caveat with which the heading starts, if any, and the answer."""
-        heading = self._heading
+        heading = self.title
         if self._caveat and heading.startswith(f"{self._caveat}. "):
             return self._caveat, heading.removeprefix(f"{self._caveat}. ")
         return "", heading
@@ -341,7 +336,7 @@ def _count_notes(count: int, shown_count: int) -> str:
 
 def render_fold(label: str, content: str) -> str:
     """Return HTML that shows the text `label`, and the markup `content` after a click."""
-    from meshlab.reporting.html import render_message
+    from meshlab.base.reporting.html import render_message
 
     return f"<details><summary>{render_message(label)}</summary>{content}</details>"
 
@@ -355,7 +350,7 @@ def _render_list(notes: Sequence[str]) -> str:
 
 def render_table(frame: pd.DataFrame) -> str:
     """Return the first rows as HTML, without the columns that are empty in them, and count the other rows."""
-    from meshlab.reporting.html import Cell, html_table, make_message_cell
+    from meshlab.base.reporting.html import Cell, html_table, make_message_cell
     from meshlab.views.links import link_manual
 
     if not len(frame):
@@ -374,11 +369,6 @@ def render_table(frame: pd.DataFrame) -> str:
     if len(frame) > MAX_HTML_ROWS:
         html += f"<p><small>{format_count(len(frame) - MAX_HTML_ROWS, 'more row')}</small></p>"
     return html
-
-
-def render_frame(frame: pd.DataFrame, method: str) -> str:
-    """Return the first rows as HTML, followed by the method that returns them all."""
-    return f"{render_table(frame)}<p><small>{describe_frame(method)}</small></p>" if len(frame) else ""
 
 
 def build_frame(rows: Iterable[Sequence[object]], columns: Mapping[str, Any], index: int = 1) -> pd.DataFrame:

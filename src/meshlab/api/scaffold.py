@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -13,20 +12,22 @@ from typing import TYPE_CHECKING
 
 from meshlab.api.example_spec import EXAMPLE_NAME, add_example_inputs
 from meshlab.api.notebook_templates import render_notebooks
-from meshlab.importers import detect_format, import_design
+from meshlab.base.environment.extras import find_remote_url
+from meshlab.base.environment.manual import read_manual
+from meshlab.base.errors import InputError
+from meshlab.base.folders import recover_folder, stage_folder
+from meshlab.base.parsing import JSON_LIMITS, read_text
+from meshlab.capacity.usage.sample import SAMPLE_USAGE_FILE, format_sample_usage
+from meshlab.importers import import_design
 from meshlab.importers.condensed import assumed_fields, dump_condensed_spec
 from meshlab.importers.format_hints import is_spec
+from meshlab.importers.snapshot.files import is_snapshot_source
+from meshlab.importers.table import detect_format
 from meshlab.live.target_lookup import TARGET_FILE, format_target_file
-from meshlab.model.environment.extras import find_remote_url
-from meshlab.model.environment.manual import read_manual
-from meshlab.model.errors import InputError
-from meshlab.model.parsing import JSON_LIMITS, read_text
-from meshlab.model.snapshot.files import is_snapshot_source
+from meshlab.model.reference_date import today
 from meshlab.model.spec import data_file, parse, spec_file
 from meshlab.model.spec.talos_options import PRIVATE_FOLDER, save_private_patches
 from meshlab.model.topology import Topology
-from meshlab.planning.reference_date import today
-from meshlab.planning.usage.sample import SAMPLE_USAGE_FILE, format_sample_usage
 from meshlab.simulate.scenario.bundled import bundled_files, inapplicable_scenarios
 
 if TYPE_CHECKING:
@@ -86,6 +87,7 @@ def init_project(directory: str | Path, *sources: str | Path) -> Project:
     ('cluster.yaml', ['asg-replaces-master', 'solana-halt'])
     """
     folder = Path(directory).expanduser()
+    recover_folder(folder)
     text, topology = _choose_spec(folder / SPEC_FILE, sources)
     files: dict[str, str | bytes] = {SPEC_FILE: text, TARGET_FILE: format_target_file(topology)}
     if any(SAMPLE_USAGE_FILE in entry.files for entry in topology.tables.usage):
@@ -105,9 +107,10 @@ def init_from_cluster(directory: str | Path, discover: Callable[[], DiscoveredCl
         The folder has one of these files already. The cluster is not contacted then.
     """
     from meshlab.api.live.usage import USAGE_FILE, save_usage
-    from meshlab.model.snapshot.storage import save_snapshot
+    from meshlab.importers.snapshot.storage import save_snapshot
 
     folder = Path(directory).expanduser()
+    recover_folder(folder)
     for name in (SPEC_FILE, SNAPSHOT_FILE, USAGE_FILE):
         if os.path.lexists(folder / name):
             raise _file_exists_error(folder / name)
@@ -137,9 +140,12 @@ def _create_project(folder: Path, topology: Topology, project_files: Mapping[str
         files[f"notebooks/{name}"] = text
     files |= read_manual()
     files[WORKFLOW_FILE] = _render_workflow(folder)
-    existing_files = tuple(name for name in files if os.path.lexists(folder / name))
-    new_files = tuple(name for name in files if name not in existing_files)
-    _write_all({folder / name: files[name] for name in new_files})
+    with stage_folder(folder) as stage:
+        existing_files = tuple(name for name in files if os.path.lexists(folder / name))
+        new_files = tuple(name for name in files if name not in existing_files)
+        for name in new_files:
+            stage.write(name, files[name], private=name == SNAPSHOT_FILE)
+        stage.commit()
     return Project(
         directory=folder,
         topology=topology,
@@ -218,34 +224,3 @@ def _read_named_inputs(topology: Topology) -> dict[str, bytes]:
         return {name: (folder / name).read_bytes() for name in inside if (folder / name).is_file()}
     except OSError as error:
         raise InputError.single(error.filename, f"cannot be read: {error.strerror}") from None
-
-
-def _write_all(files: Mapping[Path, str | bytes]) -> None:
-    """Create all the files or, after an error or an interrupt, none."""
-    with ExitStack() as rollback:
-        for file, content in files.items():
-            try:
-                for folder in reversed(file.parents):
-                    if not folder.exists():
-                        folder.mkdir()
-                        rollback.callback(_remove_if_empty, folder)
-                    elif not folder.is_dir():
-                        raise InputError.single(
-                            folder, "is not a folder", "move it, or choose another folder"
-                        )
-                with file.open("xb") as stream:
-                    rollback.callback(file.unlink, missing_ok=True)
-                    if file.name == SNAPSHOT_FILE:
-                        file.chmod(0o600)
-                    stream.write(content.encode() if isinstance(content, str) else content)
-            except OSError as error:
-                reason = (error.strerror or str(error)).lower()
-                raise InputError.single(
-                    file, f"cannot be written: {reason}", "choose another folder"
-                ) from None
-        rollback.pop_all()
-
-
-def _remove_if_empty(folder: Path) -> None:
-    with suppress(OSError):
-        folder.rmdir()

@@ -12,9 +12,10 @@ import meshlab
 from meshlab.api import arguments
 from meshlab.api.live.coverage import describe_coverage_gaps
 from meshlab.api.result import Result, build_frame
-from meshlab.model import InputError, snapshot
-from meshlab.model.messages.sanitize import sanitize_text
-from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
+from meshlab.base.messages.sanitize import sanitize_text
+from meshlab.importers import snapshot
+from meshlab.importers.snapshot.kinds import KUBERNETES_KINDS
+from meshlab.model import InputError
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -129,7 +130,7 @@ class Snapshot(snapshot.Snapshot, Result):
         >>> import meshlab
         >>> meshlab.connect().snapshot().save("prod.zip")  # doctest: +SKIP
         """
-        from meshlab.model.snapshot.storage import save_snapshot
+        from meshlab.importers.snapshot.storage import save_snapshot
 
         path = arguments.check_path("file", file)
         save_snapshot(self, path)
@@ -170,7 +171,7 @@ def load_snapshot(*files: str | Path) -> Snapshot:
     >>> import meshlab
     >>> meshlab.load_snapshot("support.zip").coverage()  # doctest: +SKIP
     """
-    from meshlab.model.snapshot.files import read_snapshot
+    from meshlab.importers.snapshot.files import read_snapshot
 
     if not files:
         raise InputError.single("load_snapshot", "pass at least one file")

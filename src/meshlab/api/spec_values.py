@@ -9,11 +9,11 @@ from dataclasses import is_dataclass, replace
 from datetime import date, timedelta
 from typing import Any
 
+from meshlab.base.units import UNITS, UnitError, parse_with_unit
 from meshlab.model import Component, Distribution
 from meshlab.model.components import Reliability, Zone
 from meshlab.model.platform.profiles import PlatformProfile
 from meshlab.model.spec.writing.write import dump_fields, dump_profile, dump_reliability, dump_value
-from meshlab.model.units import UNITS, UnitError, parse_with_unit
 
 _FREE_FORM_MAPPINGS = (
     "labels",

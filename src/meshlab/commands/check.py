@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.base.errors import InputError
 from meshlab.commands.capacity.search import Budget, ReferenceDate, parse_horizon
 from meshlab.commands.output import (
     Json,
@@ -21,7 +21,6 @@ from meshlab.commands.output import (
     progress_bar,
 )
 from meshlab.commands.strict import Problems, Strict
-from meshlab.model.errors import CheckFailed, InputError
 
 if TYPE_CHECKING:
     from meshlab.model import Topology
@@ -41,9 +40,10 @@ def check(
 
     Prints a Markdown comment on review findings, quorum, N+1 and other capacity, downtime, cost and the plan.
     Exits with 1 on a regression, on a change that cannot be applied, or on a question that cannot be checked.
+    Exits with 2 if a spec is invalid, or if `plan` refuses the spec although the change is not the reason.
     """
     from meshlab.api.analysis.check import DesignCheck
-    from meshlab.planning.reference_date import parse_date_option, today
+    from meshlab.model.reference_date import parse_date_option, today
 
     horizon_s = parse_horizon(horizon)
     day = parse_date_option("--on", on) or today()
@@ -55,10 +55,10 @@ def check(
         print_result(result.to_dict(), True, "")
     else:
         print_unwrapped(result.to_markdown(verbose))
-    if not result.passed:
-        raise typer.Exit(CheckFailed.exit_code)
-    if strict:
-        Problems(refused=result._list_old_refusals(), unchecked=result._list_unknown_answers()).exit_if_any()
+    failed = result._list_failed_questions()
+    # A regression keeps its code. Otherwise a spec that cannot be planned has the code that `plan` gives it.
+    refused = ["the spec cannot be planned"] if failed == ["plan"] and result._is_unplannable else []
+    Problems(refused, failed, unchecked=result._list_unknown_answers()).exit_if_any(strict=strict)
 
 
 def _load_base(base: Path, spec: Path) -> Topology:
@@ -68,7 +68,7 @@ def _load_base(base: Path, spec: Path) -> Topology:
     except InputError:
         if base.suffix or base.exists():
             raise
-        source, copy = f"{base}:./{os.path.relpath(spec)}", str(spec.with_name("base.yaml"))
-        command = f"git show {shlex.quote(source)} > {shlex.quote(copy)}"
-        hint = f"for a Git revision, save its spec with `{command}`, and pass that file"
+        # The spec alone would refer to today's patches and files, and so hide their edits.
+        command = f"git worktree add --detach ../base {shlex.quote(str(base))}"
+        hint = f"for a Git revision, make a copy with `{command}`, and pass the {spec.name} in that copy"
         raise InputError.single(base, "no such file or bundled spec", hint) from None

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from meshlab.base.errors import CheckFailed, InputError
+from meshlab.base.messages.sanitize import format_count, join_truncated
 from meshlab.commands.output import (
     Json,
     Sources,
@@ -15,18 +17,17 @@ from meshlab.commands.output import (
     Verbose,
     ensure_writable,
     load_topology,
+    open_output,
     print_notice,
     print_result,
     print_unwrapped,
-    report_write_errors,
     show_activity,
     table,
     write_output,
 )
 from meshlab.commands.screen import format_result, format_screen
 from meshlab.commands.spec_output import format_spec, write_spec
-from meshlab.model.errors import CheckFailed, InputError
-from meshlab.model.messages.sanitize import format_count, join_truncated
+from meshlab.model.resolved_design import resolve
 from meshlab.views.terminal import SCREEN_LINES
 
 if TYPE_CHECKING:
@@ -99,8 +100,8 @@ def show(
             raise InputError.single("--format png", "requires an output file", "add `-o topology.png`")
         from meshlab.views.topology.plot import plot_topology
 
-        with report_write_errors(output), show_activity("drawing"):
-            plot_topology(topology).savefig(output, dpi=150, format="png")
+        with open_output(output) as draft, show_activity("drawing"):
+            plot_topology(topology).savefig(draft, dpi=150, format="png")
         print_result({"file": str(output)}, as_json, f"wrote {output}")
         return
     if form == "table" and not (as_json or output or sources or verbose):
@@ -126,8 +127,7 @@ def _count_components(topology: Topology) -> str:
 
 def _format_overview(topology: Topology) -> str:
     """Describe the machines and what runs on them."""
-    from meshlab.model.assumptions.scope import compute_scope
-    from meshlab.model.units import humanize_bytes
+    from meshlab.base.units import humanize_bytes
 
     rows = [
         [
@@ -153,7 +153,7 @@ def _format_overview(topology: Topology) -> str:
         ],
         ["machine", "role", "site", "zone", "address", "cores", "memory", "type"],
         rows,
-        [*notes, *compute_scope(topology).notes],
+        [*notes, *resolve(topology).coverage.notes],
         max_notes=SCREEN_LINES,  # they list the rest of the spec
         verbose=False,
         more="every component with its failure rate",
@@ -161,8 +161,8 @@ def _format_overview(topology: Topology) -> str:
 
 
 def _export_topology(topology: Topology, output_format: str, as_json: bool, sources: bool) -> str:
-    from meshlab.importers import EXPORTERS
-    from meshlab.planning.provenance import describe
+    from meshlab.capacity.provenance import describe
+    from meshlab.importers.table import EXPORTERS
 
     if as_json:
         return EXPORTERS["node-link"](topology)
@@ -186,7 +186,7 @@ def _export_topology(topology: Topology, output_format: str, as_json: bool, sour
 
 def _format_reliability(component: Any) -> str:
     """Format failures per year and the mean repair time. The rate is per second; a year has 31,557,600."""
-    from meshlab.model.units import humanize_duration
+    from meshlab.base.units import humanize_duration
 
     reliability = component.reliability
     if reliability is None:
@@ -312,10 +312,10 @@ def _format_import(imported: Imported, output: Path | None, notices: list[str], 
 
 def _query_running_cluster(talosconfig: Path, target: str) -> tuple[DiscoveredCluster, Target]:
     """Query the cluster in a talosconfig. Create the target file if it does not exist yet."""
+    from meshlab.base.parsing import read_text
     from meshlab.live.secret import Secret
     from meshlab.live.talos.talosconfig import Talosconfig, TalosconfigError
     from meshlab.live.target import Target
-    from meshlab.model.parsing import read_text
     from meshlab.provision.adopt import create_endpoint_target, discover_cluster
 
     try:

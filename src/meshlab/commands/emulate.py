@@ -10,12 +10,12 @@ from typing import Annotated, Any
 
 import typer
 
+from meshlab.base.errors import InputError
+from meshlab.base.messages.sanitize import format_count
+from meshlab.base.units import UnitError, parse_with_unit
 from meshlab.commands.helptext import Group
 from meshlab.commands.output import Json, Verbose, print_notice, print_result
 from meshlab.commands.screen import format_screen
-from meshlab.model.errors import InputError
-from meshlab.model.messages.sanitize import format_count
-from meshlab.model.units import UnitError, parse_with_unit
 from meshlab.views.terminal import SCREEN_LINES
 
 app = typer.Typer(
@@ -225,7 +225,6 @@ def no_capacity(
 
 
 @app.command("api-faults")
-@app.command("weather", hidden=True)
 def api_faults(
     seed: Annotated[int | None, typer.Argument(help="random seed; omit it to turn the faults off")] = None,
     as_json: Json = False,
@@ -366,7 +365,6 @@ def halt(chain: Annotated[str, typer.Argument(help="a blockchain workload")], as
 
 
 @app.command("inject-log")
-@app.command("say", hidden=True)
 def inject_log(
     word: Annotated[
         str, typer.Argument(metavar="FAULT", help="symptom to log: oom-kill, dns …; see docs/faults.md")
@@ -421,7 +419,6 @@ def partition(
 
 
 @app.command("mtu-blackhole")
-@app.command("narrow", hidden=True)
 def mtu_blackhole(a: LinkEnd, b: LinkEnd, as_json: Json = False) -> None:
     """Drop only large packets between A and B. Example: `meshlab emulate mtu-blackhole us-east-1 dc-1`"""
     _inject_fault({"fault": "narrow", "a": a, "b": b}, as_json)

@@ -13,18 +13,19 @@ from typing import Annotated
 
 import typer
 
+from meshlab.base.environment.extras import require_modules
+from meshlab.base.environment.user_cache import get_user_cache_dir
+from meshlab.base.errors import CheckFailed, MeshlabError
 from meshlab.commands.init import format_summary
 from meshlab.commands.output import (
     Json,
+    Overwrite,
     Verbose,
     ensure_writable,
     print_notice,
     print_result,
     update_status_line,
 )
-from meshlab.model.environment.extras import require_modules
-from meshlab.model.environment.user_cache import get_user_cache_dir
-from meshlab.model.errors import CheckFailed, MeshlabError
 
 OFFLINE_OPTIONS = (
     "--LabApp.check_for_updates_class=jupyterlab.NeverCheckForUpdate",
@@ -39,12 +40,13 @@ def demo(
     output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("out"),
     as_json: Json = False,
     verbose: Verbose = False,
+    overwrite: Overwrite = False,
 ) -> None:
     """Choose a design, emulate it, break it and write the post-mortem. Example: `meshlab demo`"""
-    from meshlab.demo import run
+    from meshlab.commands.demo import run
 
     ensure_writable(output, folder=True)
-    result = run(output, print_notice, None if verbose else update_status_line)
+    result = run(output, print_notice, None if verbose else update_status_line, overwrite=overwrite)
     print_result(result.summary, as_json, result.text)
     if not result.passed:
         raise typer.Exit(CheckFailed.exit_code)

@@ -1,29 +1,16 @@
-"""Typer command classes for the CLI. They hide Python types in ``--help`` and accept former option names."""
+"""Typer command classes for the CLI. They hide Python types in ``--help``."""
 
 from __future__ import annotations
 
-from copy import copy
 from itertools import pairwise
 from typing import Any
 
 from typer import BadParameter
 from typer.core import TyperCommand, TyperGroup
 
-from meshlab.model.messages.call_log import enable_call_log
-from meshlab.model.messages.guesses import find_by_meaning, suggest_by_meaning
+from meshlab.base.messages.call_log import enable_call_log
+from meshlab.base.messages.guesses import find_by_meaning, suggest_by_meaning
 
-FORMER_OPTIONS = {
-    "--wipe-ephemeral": "--make-room",
-    "--repair-members": "--mend-members",
-    "--sync-clocks": "--mend-clocks",
-    "--migrate-seal": "--reseal",
-    "--control-plane-rtt": "--stretch",
-    "--worker-rtt": "--away",
-    "--api-faults": "--weather",
-    "--resume": "--release",
-    "--stop": "--end",
-}
-"""The former name of each option, which is still accepted as a hidden alias."""
 OPTIONAL_VALUES = ("--from-cluster",)
 """Options whose value may be left out, which Typer does not support. The value is then an empty string."""
 _PLACEHOLDERS = {"bool": "", "int": "N", "float": "NUMBER", "path": "PATH"}
@@ -36,13 +23,6 @@ class Command(TyperCommand):
         super().__init__(**settings)
         self.help = (self.help or "").replace(". Example: ", ".\n\nExample: ")
         _hide_types(self.params)
-        for option in tuple(self.params):
-            if former_name := FORMER_OPTIONS.get(option.opts[0]):
-                alias: Any = copy(option)  # parses into the same destination
-                alias.opts = [former_name]
-                alias.hidden = True
-                alias.expose_value = False
-                self.params.append(alias)
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         if "--debug" in args and not ctx.ignore_unknown_options:  # also accepted after the command's name
@@ -92,8 +72,7 @@ class Group(TyperGroup):
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         name = args[0]
         if name not in self.commands and not name.startswith("-") and not ctx.resilient_parsing:
-            visible = [other for other, command in self.commands.items() if not command.hidden]
-            for suggestion in suggest_by_meaning(name, visible):
+            for suggestion in suggest_by_meaning(name, list(self.commands)):
                 ctx.fail(f"No such command {name!r}. Did you mean {suggestion!r}?")
         return super().resolve_command(ctx, args)
 

@@ -12,6 +12,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.base.environment.extras import find_remote_url, install_command
+from meshlab.base.errors import InputError
+from meshlab.base.messages.sanitize import format_count
 from meshlab.commands.capacity.inputs import Headers, Selector, build_prometheus_client
 from meshlab.commands.output import Json, Verbose, print_notice, print_result, print_unwrapped, progress_bar
 from meshlab.commands.snapshot import (
@@ -22,9 +25,7 @@ from meshlab.commands.snapshot import (
     describe_failed_reads,
     parse_timeout,
 )
-from meshlab.model.environment.extras import find_remote_url, install_command
-from meshlab.model.errors import InputError
-from meshlab.model.messages.sanitize import format_count
+from meshlab.model.resolved_design import resolve
 
 if TYPE_CHECKING:
     from meshlab.api.live.discovery import DiscoveredCluster
@@ -130,7 +131,6 @@ def _discover(
 def format_summary(project: Project, verbose: bool = False) -> str:
     """Summarize the files written, the scenarios skipped and the values assumed."""
     from meshlab.live.target_lookup import TARGET_FILE
-    from meshlab.model.assumptions.scope import compute_scope
 
     cluster = project.topology
     lines = [
@@ -156,7 +156,7 @@ def format_summary(project: Project, verbose: bool = False) -> str:
         lines.append(f"To check pull requests, {' and '.join(steps)}")
     if TARGET_FILE in project.created:
         lines.append(f"For a real bring-up with {TARGET_FILE}, follow docs/first-bring-up.md")
-    scope = compute_scope(cluster)
+    scope = resolve(cluster).coverage
     return "\n".join([*lines, *scope.notes, *scope.not_ready_notes()])
 
 

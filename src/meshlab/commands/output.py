@@ -3,30 +3,31 @@
 from __future__ import annotations
 
 import json
-import os
 import sys
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from errno import EACCES, EISDIR
+from errno import EISDIR
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from meshlab.model.environment.extras import MissingExtra
-from meshlab.model.errors import InputError, MeshlabError
-from meshlab.model.messages.sanitize import sanitize_text
-from meshlab.model.units import humanize_duration
+from meshlab.base.environment.extras import MissingExtra
+from meshlab.base.errors import InputError, MeshlabError
+from meshlab.base.folders import explain_write_errors, replacing_file
+from meshlab.base.folders.access import describe_read_only, is_read_only
+from meshlab.base.messages.sanitize import sanitize_text
+from meshlab.base.units import humanize_duration
 from meshlab.views.terminal import format_for_terminal, get_terminal_width
 from meshlab.views.text_table import text_table
 
 if TYPE_CHECKING:
+    from meshlab.capacity.progress import Progress
     from meshlab.live.target import Target
     from meshlab.model import Topology
-    from meshlab.planning.progress import Progress
 
 table = text_table
 
@@ -37,6 +38,9 @@ Spec = Annotated[
     Path, typer.Argument(metavar="SPEC", help="a spec file, or `starter`, `reference` or `hardened`")
 ]
 Json = Annotated[bool, typer.Option("--json", help="print the result as JSON")]
+Overwrite = Annotated[
+    bool, typer.Option("--overwrite", help="replace files that you wrote or edited, and keep backups")
+]
 Sources = Annotated[bool, typer.Option("--sources", help="show the source of each number")]
 Samples = Annotated[int, typer.Option(min=100, help="number of Monte Carlo samples")]
 Seed = Annotated[int, typer.Option(min=0, help="random seed")]
@@ -161,16 +165,6 @@ def errors_as_options(**options: str) -> Iterator[None]:
         ) from None
 
 
-@contextmanager
-def report_write_errors(file: Path) -> Iterator[None]:
-    """Turn an `OSError` in the block into an `InputError` that names the file."""
-    try:
-        yield
-    except OSError as error:
-        reason = (error.strerror or str(error)).lower()
-        raise InputError.single(str(file), f"cannot be written: {reason}", "choose another path") from None
-
-
 def ensure_writable(file: Path | None, *, folder: bool = False) -> None:
     """Check that an output path is writable before slow work starts. With `folder`, create the directory.
 
@@ -179,28 +173,47 @@ def ensure_writable(file: Path | None, *, folder: bool = False) -> None:
     InputError
         The path has the wrong type, its parent is missing, permission is denied, or the disk is full.
     """
-    from tempfile import NamedTemporaryFile
+    from tempfile import TemporaryFile
 
     if file is None:
         return
-    with report_write_errors(file):
+    with explain_write_errors(file):
         if folder:
             file.mkdir(parents=True, exist_ok=True)
         elif file.is_dir():
             raise IsADirectoryError(EISDIR, "is a directory")
         elif file.exists() and not file.is_file():
             return  # a device or a pipe, such as /dev/stdout, cannot be tested in advance
-        elif file.exists() and not os.access(file, os.W_OK):
-            raise PermissionError(EACCES, "permission denied")
-        with NamedTemporaryFile(dir=file if folder else file.parent, prefix=".meshlab-") as probe:
+        elif is_read_only(file.resolve()):
+            raise InputError([describe_read_only(file)])
+        with TemporaryFile(dir=file if folder else file.parent, prefix=".meshlab-") as probe:
             probe.write(b"\0" * 4096)  # an empty file would not reveal a full disk
             probe.flush()
 
 
 def write_output(file: Path, text: str) -> None:
-    """Write a UTF-8 text file, raising `InputError` on failure."""
-    with report_write_errors(file):
-        file.write_text(text, encoding="utf-8")
+    """Write a UTF-8 text file as `open_output` does."""
+    with open_output(file) as path:
+        path.write_text(text, encoding="utf-8")
+
+
+@contextmanager
+def open_output(file: Path) -> Iterator[Path]:
+    """Yield the path to write an output to. A file is replaced in one step, and a device or a pipe is written directly.
+
+    Raises
+    ------
+    InputError
+        The file is read-only, or cannot be written.
+    """
+    # The shell may have redirected /dev/stdout to a regular file, which it still has open.
+    is_descriptor = file.absolute().as_posix().startswith(("/dev/std", "/dev/fd/", "/proc/"))
+    if is_descriptor or (file.exists() and not file.is_file()):
+        with explain_write_errors(file):
+            yield file
+    else:
+        with replacing_file(file) as draft:
+            yield draft
 
 
 def load_topology(spec: Path) -> Topology:
@@ -211,7 +224,7 @@ def load_topology(spec: Path) -> Topology:
         with show_activity("reading the spec"):
             topology = load(spec)
     except InputError:
-        from meshlab.importers import detect_format
+        from meshlab.importers.table import detect_format
 
         notation = detect_format(spec) if spec.is_file() else ""
         if not notation:
@@ -220,7 +233,7 @@ def load_topology(spec: Path) -> Topology:
         raise InputError.single(spec, f"expected a meshlab spec, found {notation}", hint, 1) from None
     if not topology.tables.usage:
         return topology
-    from meshlab.planning.inputs import with_spec_usage
+    from meshlab.capacity.inputs import with_spec_usage
 
     with show_activity("reading usage"):
         return with_spec_usage(topology)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from meshlab.model.messages.sanitize import format_count
+from meshlab.base.messages.sanitize import format_count
 from meshlab.views.terminal import MAX_NOTES, SCREEN_LINES, count_screen_lines
 from meshlab.views.text_table import text_table
 
@@ -45,7 +45,7 @@ def format_result(
         How many rows take precedence over notes.
     """
     from meshlab.api.result import MAX_TEXT_LENGTH, shorten, tabulate_frame
-    from meshlab.model.messages.warning_note import WarningNote
+    from meshlab.base.messages.warning_note import WarningNote
 
     table = result._split_rows()
     columns, rows = tabulate_frame(result._display_frame() if verbose else table.shown)
@@ -77,13 +77,6 @@ def format_result(
         max_notes=max(result._max_command_notes, len(result._split_notes()[0])),
         min_rows=min_rows,
     )
-
-
-def format_rows(result: Result, names: Sequence[str]) -> str:
-    """Return the named rows of a result's table."""
-    from meshlab.api.result import tabulate_frame
-
-    return text_table("", *tabulate_frame(result._display_frame().loc[list(names)]))
 
 
 def format_screen(

@@ -22,7 +22,6 @@ from meshlab.commands.output import (
     show_activity,
 )
 from meshlab.commands.screen import format_result
-from meshlab.model.messages.sanitize import format_count, join_truncated
 
 if TYPE_CHECKING:
     from meshlab.api.analysis.simulation import Simulation
@@ -94,17 +93,8 @@ def simulate(
     if as_json:
         print_result(result.to_dict(), True, "")
     else:
-        closing = [_describe_runs(result), *_suggest_next_step(result, spec)]
+        closing = _suggest_next_step(result, spec)
         print_result(None, False, format_result(result, verbose=verbose, closing=closing))
-
-
-def _describe_runs(result: Simulation) -> str:
-    from meshlab.api.result import format_seconds
-
-    prediction = result.prediction
-    runs = f"{format_count(prediction.replicates, 'run')} of {format_seconds(prediction.horizon)}"
-    faults = join_truncated(map(str, result.scenario.faults), 2) or "no fault"
-    return f"Simulated {runs}: {faults}."
 
 
 def _suggest_next_step(result: Simulation, spec: Path) -> list[str]:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from meshlab.base.errors import InputError
 from meshlab.commands.output import (
     Json,
     ensure_writable,
@@ -19,13 +20,12 @@ from meshlab.commands.output import (
     show_activity,
 )
 from meshlab.commands.strict import Problems, Strict
-from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
     from meshlab.api.live.binding import Binding
+    from meshlab.importers.snapshot import Snapshot as ClusterState
     from meshlab.live.target import Target
     from meshlab.model import Topology
-    from meshlab.model.snapshot import Snapshot as ClusterState
 
 Kubeconfig = Annotated[
     Path | None, typer.Option("--kubeconfig", metavar="FILE", help="default: $KUBECONFIG or ~/.kube/config")
@@ -71,7 +71,7 @@ def snapshot(
         raise InputError.single("snapshot", "no output file", "pass `-o prod.zip`, or `--print-role`")
     from meshlab.api.live.discovery import snapshot_running_cluster
     from meshlab.api.snapshots import Snapshot
-    from meshlab.model.snapshot.storage import check_destination
+    from meshlab.importers.snapshot.storage import check_destination
 
     check_destination(output)
     ensure_writable(output)
@@ -127,7 +127,7 @@ def describe_failed_reads(state: ClusterState, binding: Binding) -> list[str]:
     """Describe the failed reads of the bound systems, and how to get the missing permissions."""
     from meshlab.api.live.coverage import describe_coverage_gaps
     from meshlab.api.live.discovery import ROLE_HINT
-    from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
+    from meshlab.importers.snapshot.kinds import KUBERNETES_KINDS
 
     notes = describe_coverage_gaps(state, KUBERNETES_KINDS, binding.systems)
     if any(read.outcome == "denied" and read.system == "kubernetes" for read in state.reads):

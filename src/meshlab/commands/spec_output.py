@@ -9,8 +9,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from meshlab.base.errors import InputError
 from meshlab.commands.output import print_notice, write_output
-from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 def format_spec(topology: Topology, output: Path | None, sources: Iterable[Path]) -> str:
     """Return the text of a spec. If it replaces a spec among its `sources`, that one's layout and comments are kept."""
-    from meshlab.model.parsing import YAML_LIMITS, read_text
+    from meshlab.base.parsing import YAML_LIMITS, read_text
     from meshlab.model.spec import dump, parse
     from meshlab.model.spec.rewrite import dump_like
 
@@ -32,9 +32,9 @@ def format_spec(topology: Topology, output: Path | None, sources: Iterable[Path]
 
 def write_spec(output: Path, text: str) -> None:
     """Write a spec. If the file has another text, keep a backup and say where."""
-    from meshlab.api.saving import keep_backup, lock_folder
+    from meshlab.base.folders import keep_backup, lock_folder
 
-    with lock_folder(output):
+    with lock_folder(Path(os.path.realpath(output)).parent):
         backup = keep_backup(output, text.encode())
         write_output(output, text)
     if backup:

@@ -1,4 +1,7 @@
-"""The `--strict` option, with which exit code 0 means that everything was checked and is in order."""
+"""The exit code of a command that has printed its report.
+
+A refusal or a failure is never 0. With `--strict`, 0 also means that everything was checked and is in order.
+"""
 
 from __future__ import annotations
 
@@ -7,9 +10,9 @@ from typing import Annotated
 
 import typer
 
+from meshlab.base.errors import CheckFailed, LiveError, MeshlabError
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.commands.output import print_notice
-from meshlab.model.errors import CheckFailed, LiveError, MeshlabError
-from meshlab.model.messages.sanitize import join_truncated
 
 MAX_LISTED_PROBLEMS = 5
 
@@ -20,21 +23,32 @@ Strict = Annotated[
 
 @dataclass(frozen=True)
 class Problems:
-    """A command's problems, by kind. The first kind with an entry sets the exit code. Each entry names its subject."""
+    """A command's problems, by kind. The first kind with an entry sets the exit code. Each entry names its subject.
+
+    Attributes
+    ----------
+    refused, failed
+        What was refused, and what has failed. These always count.
+    unhealthy, unchecked
+        What is not in order, and what could not be checked. These count only with `--strict`.
+    """
 
     refused: list[str] = field(default_factory=list)
     failed: list[str] = field(default_factory=list)
+    unhealthy: list[str] = field(default_factory=list)
     unchecked: list[str] = field(default_factory=list)
 
-    def exit_if_any(self) -> None:
+    def exit_if_any(self, *, strict: bool = True) -> None:
         """Name the most serious kind of problem on stderr, and exit with its code.
 
         No `MeshlabError` is raised, because ``--json`` would print it as a second document.
         """
+        failed = [*self.failed, *self.unhealthy] if strict else self.failed
+        unchecked = self.unchecked if strict else []
         kinds = (
             ("refused", self.refused, MeshlabError.exit_code),
-            ("check failed", self.failed, CheckFailed.exit_code),
-            ("not checked", self.unchecked, LiveError.exit_code),
+            ("check failed", failed, CheckFailed.exit_code),
+            ("not checked", unchecked, LiveError.exit_code),
         )
         for label, entries, code in kinds:
             if entries:

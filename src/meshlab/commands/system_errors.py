@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import os
 
-from meshlab.model.errors import InputError, MeshlabError
+from meshlab.base.errors import InputError, MeshlabError
 
 _FILESYSTEM_ERRNOS = {
     errno.EACCES,

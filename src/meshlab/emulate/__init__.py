@@ -7,6 +7,6 @@ Start reading at `lifecycle`, which starts and stops the `supervisor` process. T
 
 from __future__ import annotations
 
-from meshlab.model.environment.extras import require_modules
+from meshlab.base.environment.extras import require_modules
 
 require_modules("psutil")

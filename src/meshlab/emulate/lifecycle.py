@@ -19,18 +19,16 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Literal
 
+from meshlab.base.environment.extras import require_posix
+from meshlab.base.version import __version__
 from meshlab.emulate import host_loopback, requirements, reservations, running
 from meshlab.emulate.control import CONTROL_FILE, EmulatorNotRunningError, SupervisorClient
-from meshlab.emulate.reservations import TALOS_PORT as TALOS_PORT
 from meshlab.emulate.running import MARKER_FILE as MARKER_FILE
-from meshlab.emulate.running import SUPERVISOR_FILE as SUPERVISOR_FILE
-from meshlab.emulate.running import Emulator, EmulatorConflict
+from meshlab.emulate.running import SUPERVISOR_FILE, Emulator, EmulatorConflict
 from meshlab.emulate.running import supervisor_pid as supervisor_pid
 from meshlab.live.target import Target
 from meshlab.model import LiveError, MeshlabError, Topology
-from meshlab.model.environment.extras import require_posix
 from meshlab.model.spec import dump, load
-from meshlab.version import __version__
 
 Progress = Callable[[str], None]
 
@@ -170,17 +168,16 @@ def _lock_startup(folder: Path) -> Iterator[None]:
     MeshlabError
         Another process holds the lock.
     """
-    import fcntl
+    from filelock import FileLock, Timeout
 
     folder.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-    flags = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
-    with os.fdopen(os.open(folder.with_name(f".{folder.name}.starting"), flags, 0o600), "rb") as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise MeshlabError(
-                f"another `meshlab emulate up` is running in {folder}: wait for it to finish, or stop it"
-            ) from None
+    try:
+        lock = FileLock(folder.with_name(f".{folder.name}.starting"), mode=0o600).acquire(blocking=False)
+    except Timeout:
+        raise MeshlabError(
+            f"another `meshlab emulate up` is running in {folder}: wait for it to finish, or stop it"
+        ) from None
+    with lock:
         yield
 
 

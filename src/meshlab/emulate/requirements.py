@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from meshlab.base.messages.suggestions import suggest_names
 from meshlab.emulate.image_catalog import (
     EXTENSIONS,
     PUBLISHED_ENV_VAR,
@@ -15,7 +16,6 @@ from meshlab.emulate.image_catalog import (
 from meshlab.emulate.network.addresses import PRIVATE_RANGES, find_private_range, loopback
 from meshlab.live.talos.config_schema.minors import MINORS, get_nearest_minor
 from meshlab.model import LiveError, Topology
-from meshlab.model.messages.suggestions import suggest_names
 from meshlab.review.compatibility import parse_version
 
 _PRIVATE_RANGES_TEXT = f"{', '.join(PRIVATE_RANGES[:-1])} or {PRIVATE_RANGES[-1]}"

@@ -12,11 +12,11 @@ import shlex
 from dataclasses import dataclass
 from pathlib import Path
 
+from meshlab.base.messages.suggestions import suggest_names
+from meshlab.base.version import __version__
 from meshlab.live.target import NoTarget, Target, state_root
 from meshlab.model import MeshlabError, Topology
-from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.spec import load
-from meshlab.version import __version__
 
 SUPERVISOR_FILE = "supervisor.json"
 SUPERVISOR_MODULE = "meshlab.emulate.supervisor"

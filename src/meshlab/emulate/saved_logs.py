@@ -7,12 +7,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
+from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.emulate.kubernetes.objects import status
 from meshlab.incident.record import Incident
 from meshlab.incident.store.events import find_log_writers, format_rfc3339, iter_evidence_rows
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.incident.store.store import ENTRIES_FILE
-from meshlab.model.messages.sanitize import sanitize_text
 
 ZERO_TIME = "0001-01-01T00:00:00.000000Z"
 """Go's zero time, used for undated lines. k9s and stern parse the first word of every line as a timestamp."""

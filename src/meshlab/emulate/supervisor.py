@@ -16,6 +16,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.gc_tuning import reduce_gc_frequency
 from meshlab.emulate.cluster import EmulatedCluster
 from meshlab.emulate.control import SupervisorClient
 from meshlab.emulate.faults.injector import ClusterFaultInjector
@@ -26,7 +27,6 @@ from meshlab.emulate.pods.kms_seal import describe_seal
 from meshlab.emulate.pods.pod_spec import is_openbao
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.binaries import MissingBinary
-from meshlab.gc_tuning import reduce_gc_frequency
 from meshlab.live.target import acquire_supervisor_lock
 from meshlab.model import MeshlabError
 from meshlab.model.spec import load

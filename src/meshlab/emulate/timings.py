@@ -40,7 +40,7 @@ class KubeSpanTimings:
 
 @dataclass(frozen=True)
 class Timings:
-    """Durations of emulated machines in seconds. The defaults are shortened; see :meth:`realistic`.
+    """Durations of emulated machines in seconds. The defaults are shorter than on real machines.
 
     Attributes
     ----------
@@ -50,8 +50,6 @@ class Timings:
         Time to write the image to disk.
     shutdown_s
         Time from a shutdown request until the machine stops responding.
-    service_s
-        Time for a service to go from Preparing to Running.
     static_pod_poll_s
         Time until the kubelet notices a changed static pod (its ``httpCheckFrequency``).
     etcd_join_retry_s, etcd_promote_retry_s
@@ -81,7 +79,6 @@ class Timings:
     boot_s: float = 1.0
     install_s: float = 1.0
     shutdown_s: float = 0.3
-    service_s: float = 0.05
     etcd_join_retry_s: float = 0.5
     etcd_promote_retry_s: float = 0.5
     etcd_health_period_s: float = 1.0
@@ -98,26 +95,3 @@ class Timings:
     siderolink_retry_s: float = 0.5
     kubespan: KubeSpanTimings = field(default_factory=lambda: KubeSpanTimings().scaled(0.1))
     static_pod_poll_s: float = 2.0
-
-    @classmethod
-    def realistic(cls) -> Timings:
-        """Return the durations of Talos 1.13 on a cloud machine. Boot and install times are assumptions."""
-        return cls(
-            boot_s=60.0,
-            install_s=90.0,
-            shutdown_s=10.0,
-            service_s=1.0,
-            static_pod_poll_s=20.0,
-            etcd_join_retry_s=3.0,
-            etcd_promote_retry_s=15.0,
-            etcd_health_period_s=20.0,
-            etcd_leave_deadline_s=300.0,
-            trustd_retry_s=5.0,
-            proxy_timeout_s=20.0,
-            omni_poll_s=5.0,
-            omni_drain_s=300.0,
-            omni_retry_s=30.0,
-            omni_orphan_s=60.0,
-            siderolink_retry_s=30.0,
-            kubespan=KubeSpanTimings(),
-        )

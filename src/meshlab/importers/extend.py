@@ -10,6 +10,8 @@ from dataclasses import replace
 from itertools import chain, count
 from typing import Any
 
+from meshlab.base.errors import InputError
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.importers.defaults.machines import drop_implied_labels
 from meshlab.importers.defaults.services import PROFILE_FIELDS, map_nodes_to_machines, rename_inferred_needs
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec, match_machines, merge_node_metadata
@@ -17,9 +19,7 @@ from meshlab.model.assumptions.gaps import record_assumed_values
 from meshlab.model.assumptions.observed import HARDWARE, without_observed_values
 from meshlab.model.assumptions.scope import ASSUMED, GAP_KEYS, NODE_STATES, NODES
 from meshlab.model.components import Application, Component, Machine, Workload, is_specified
-from meshlab.model.errors import InputError
 from meshlab.model.imported_chains import describe_lost_role
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.platform.profiles import UNKNOWN_STATEFUL
 from meshlab.model.spec.validation.topology_checks import find_spec_violations
 from meshlab.model.topology import Topology

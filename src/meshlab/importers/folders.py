@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from meshlab.model.errors import InputError
+from meshlab.base.errors import InputError
 
 MAX_FILES = 20_000
 _SUFFIXES = (".yaml", ".yml", ".json")

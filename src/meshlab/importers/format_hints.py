@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from meshlab.model.snapshot.files.kubectl import HELM_HINT
+from meshlab.importers.snapshot.files.kubectl import HELM_HINT
 
 CLUSTER_HINT = "read the running cluster with `meshlab init --from-cluster` or `meshlab.connect()`"
 _HELM_VALUES = (

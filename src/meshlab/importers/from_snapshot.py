@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
+from meshlab.base.errors import InputError
 from meshlab.importers.configs.kubectl import import_snapshot
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.extend import extend_topology, without_gaps
 from meshlab.importers.partial_spec import check_machine_limit, merge
+from meshlab.importers.snapshot import Snapshot
 from meshlab.importers.valid_topology import build_valid_topology
 from meshlab.model.assumptions.scope import NODE_STATES
 from meshlab.model.components import Machine
-from meshlab.model.errors import InputError
-from meshlab.model.snapshot import Snapshot
 from meshlab.model.topology import Topology
 
 

@@ -12,10 +12,10 @@ from functools import cached_property
 from itertools import accumulate
 from typing import Any
 
+from meshlab.base.parsing import YAML_LIMITS, make_limit_error
+from meshlab.base.units import humanize_bytes
 from meshlab.model.assumptions.observed import build_observed_markers, desired_labels, desired_taints
 from meshlab.model.components import Component, Disk, DrawnEdge, Machine
-from meshlab.model.parsing import YAML_LIMITS, make_limit_error
-from meshlab.model.units import humanize_bytes
 
 _LIST_FIELDS = ("machines", "voters", "members", "targets", "other_addresses")
 """Fields whose items are combined across documents."""

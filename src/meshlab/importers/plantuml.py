@@ -8,8 +8,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from meshlab.base.errors import InputError, Problem
 from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
-from meshlab.model.errors import InputError, Problem
 
 KIND = "plantuml"
 

@@ -9,11 +9,11 @@ from typing import Any, get_type_hints
 
 from pydantic import ConfigDict, TypeAdapter, ValidationError
 
+from meshlab.base.environment.plugins import PLUGIN_ERRORS, Plugin, load_plugins, require_type
+from meshlab.base.errors import InputError, MeshlabError
 from meshlab.importers.interface import Importer
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components.settings import ControlPlane, Networks, Versions
-from meshlab.model.environment.plugins import PLUGIN_ERRORS, Plugin, load_plugins, require_type
-from meshlab.model.errors import InputError, MeshlabError
 
 
 def find_plugin_importer(file: str, text: str) -> Importer | None:

@@ -6,7 +6,8 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from meshlab.importers.defaults.components import FROM_REFERENCE
 from meshlab.importers.interface import Gap, Imported
-from meshlab.model.assumptions.scope import GAP_KEYS, compute_scope
+from meshlab.model.assumptions.scope import GAP_KEYS
+from meshlab.model.resolved_design import resolve
 
 _MAX_LISTED_NAMES = 4
 
@@ -27,7 +28,7 @@ def summarize_import(imported: Imported) -> Iterator[str]:
     if topology.applications:
         names = [item.name for item in topology.all_workloads]
         yield f"found {len(names)} workload{'s' * (len(names) > 1)}: {_format_names(names)}"
-    scope = compute_scope(topology)
+    scope = resolve(topology).coverage
     yield from (*scope.notes, *scope.not_ready_notes())
     yield from (f"left out: {item}" for item in topology.left_out)
     yield from _summarize_gaps(gap for gap in imported.gaps if gap.field not in GAP_KEYS)

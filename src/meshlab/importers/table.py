@@ -10,6 +10,10 @@ import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from meshlab.base.errors import InputError
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.parsing import JSON_LIMITS, Limits, make_limit_error, read_bytes, read_text
+from meshlab.base.parsing.table import decode_table
 from meshlab.importers.configs.cluster_api import ClusterApi
 from meshlab.importers.configs.inventory import SUFFIXES, Inventory
 from meshlab.importers.configs.kubectl import (
@@ -48,18 +52,14 @@ from meshlab.importers.interface import Exporter, Imported, Importer
 from meshlab.importers.node_link import to_node_link
 from meshlab.importers.partial_spec import PartialSpec, check_machine_limit, merge
 from meshlab.importers.plugins import find_plugin_importer
+from meshlab.importers.snapshot import Record
+from meshlab.importers.snapshot.files import is_snapshot_source, read_snapshot, snapshot_from_exports
+from meshlab.importers.snapshot.files.export import Export
+from meshlab.importers.snapshot.files.kubectl import HELM_HINT
 from meshlab.importers.to_mermaid import to_mermaid
 from meshlab.importers.valid_topology import build_valid_topology
 from meshlab.model.assumptions.scope import WORKLOADS
 from meshlab.model.components import Application, Machine, Workload
-from meshlab.model.errors import InputError
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.model.parsing import JSON_LIMITS, Limits, make_limit_error, read_bytes, read_text
-from meshlab.model.parsing.table import decode_table
-from meshlab.model.snapshot import Record
-from meshlab.model.snapshot.files import is_snapshot_source, read_snapshot, snapshot_from_exports
-from meshlab.model.snapshot.files.export import Export
-from meshlab.model.snapshot.files.kubectl import HELM_HINT
 from meshlab.model.spec.load import parse
 from meshlab.model.spec.writing.write import dump
 from meshlab.model.topology import Topology

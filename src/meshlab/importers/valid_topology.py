@@ -9,11 +9,11 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
+from meshlab.base.errors import InputError
 from meshlab.importers.defaults import complete
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.assumptions.gaps import record_assumed_values
 from meshlab.model.components import RaftGroup
-from meshlab.model.errors import InputError
 from meshlab.model.spec.validation.topology_checks import find_spec_violations
 from meshlab.model.spec.validation.violation import SpecViolation
 from meshlab.model.topology import Topology

@@ -11,22 +11,25 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from meshlab.base.folders import Stage, commit_generated, stage_folder
+from meshlab.base.folders.generated import INDEX_FILE, digest_file, read_index
+from meshlab.base.folders.staging import WORK_PREFIX
+from meshlab.base.formats import check_document
+from meshlab.base.parsing import read_json
 from meshlab.incident.advise.recorded_causes import serialize_explanation
 from meshlab.incident.collect.files.store import SOURCES
 from meshlab.incident.edits.applying import remove_edits
 from meshlab.incident.edits.editing import EpisodeEditor
 from meshlab.incident.edits.model import NO_FAULT, Edits, KnownCause, parse_known_cause
-from meshlab.incident.edits.storage import load_edits, save_edits
-from meshlab.incident.loading import get_stored_options
+from meshlab.incident.edits.storage import EditsRead, load_edits, log_backups, stage_edits
 from meshlab.incident.pipeline import analyse_files, load_summary, read_incident
 from meshlab.incident.rank.combined import explain_incident
 from meshlab.incident.rank.fault_ids import find_candidates
 from meshlab.incident.rank.scenario import NoScenarioError, build_finding_scenario, get_first_finding
 from meshlab.incident.record import Incident
+from meshlab.incident.remasking import get_stored_options, mask_again
 from meshlab.model import InputError, Topology
-from meshlab.model.formats import check_document
-from meshlab.model.parsing import read_json
-from meshlab.parameters import Parameters
+from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.scenario.dump import dump_scenario
 from meshlab.simulate.scenario.scenario import Scenario
 
@@ -52,7 +55,9 @@ class CaseResult:
         return before.rank is not None and (self.rank is None or self.rank > before.rank)
 
 
-def save_case(folder: Path, causes: Sequence[KnownCause]) -> tuple[CaseResult, Path | None]:
+def save_case(
+    folder: Path, causes: Sequence[KnownCause], *, overwrite: bool = False
+) -> tuple[CaseResult, Path | None]:
     """Save the known causes and their current rank in an incident folder.
 
     The causes also become the confirmed causes of the report. The rank is that of the analysis without edits.
@@ -61,18 +66,54 @@ def save_case(folder: Path, causes: Sequence[KnownCause]) -> tuple[CaseResult, P
     Raises
     ------
     InputError
-        The folder is not an incident, or a cause names an unknown component.
+        The folder is not an incident, a cause names an unknown component, or an edited file would be replaced
+        without `overwrite`.
     """
-    incident = read_incident(folder)
-    edits = _confirm_causes(incident, causes)
-    result, scenario = _evaluate_case(incident, causes)
-    save_edits(folder, edits)
-    _write_case(folder, causes, result)
-    (folder / SCENARIO_FILE).unlink(missing_ok=True)
-    if scenario is not None and scenario.faults:
-        (folder / SCENARIO_FILE).write_text(dump_scenario(scenario), encoding="utf-8")
-        return result, folder / SCENARIO_FILE
-    return result, None
+    read = EditsRead()
+    read.add_folder(folder)
+    with TemporaryDirectory(prefix="meshlab-") as scratch:
+        incident = read_incident(mask_again(folder, Path(scratch)), overwrite=overwrite)
+        if incident.folder == folder:  # An analysis may have rewritten the edits, which are read only now.
+            read.add_folder(folder)
+        edits = _confirm_causes(incident, causes)
+        result, scenario = _evaluate_case(incident, causes)
+    scenario_text = dump_scenario(scenario) if scenario is not None and scenario.faults else ""
+    with stage_folder(folder) as stage:
+        backups = stage_edits(stage, edits, read, overwrite=overwrite)
+        stage.write(CASE_FILE, _format_case(causes, result))
+        if scenario_text:
+            stage.write(SCENARIO_FILE, scenario_text)
+        _commit_case(stage, overwrite=overwrite)
+    log_backups(folder, backups)
+    return result, folder / SCENARIO_FILE if scenario_text else None
+
+
+def _commit_case(stage: Stage, *, overwrite: bool) -> None:
+    """Commit a case. Without a new scenario, the earlier one is removed unless the user has edited it."""
+    folder = stage.folder
+    index = read_index(folder / INDEX_FILE)
+    own_names = {CASE_FILE, SCENARIO_FILE}
+    is_from_earlier_release = (folder / CASE_FILE).is_file() and CASE_FILE not in index
+    if not (stage.path / SCENARIO_FILE).exists() and (folder / SCENARIO_FILE).is_file():
+        if is_from_earlier_release:
+            log_backups(folder, {SCENARIO_FILE: stage.back_up(SCENARIO_FILE)})
+        if is_from_earlier_release or digest_file(folder / SCENARIO_FILE) == index.get(SCENARIO_FILE):
+            stage.remove(SCENARIO_FILE)
+    written = commit_generated(
+        stage,
+        overwrite=overwrite,
+        prune=False,
+        shared=set(stage.list_files()) - own_names,
+        vouched=own_names if is_from_earlier_release else (),
+    )
+    written.log_backups(folder)
+
+
+def _save_result(folder: Path, causes: Sequence[KnownCause], result: CaseResult) -> None:
+    """Replace the result of a case whose causes were just read from it, or that is new."""
+    with stage_folder(folder) as stage:
+        stage.write(CASE_FILE, _format_case(causes, result))
+        commit_generated(stage, prune=False, unedited=[CASE_FILE])
 
 
 def _confirm_causes(incident: Incident, causes: Sequence[KnownCause]) -> Edits:
@@ -87,7 +128,7 @@ def _confirm_causes(incident: Incident, causes: Sequence[KnownCause]) -> Edits:
 
 def save_unranked_case(folder: Path, causes: Sequence[KnownCause]) -> None:
     """Save the known causes of an incident, leaving the ranking to `recheck`."""
-    _write_case(folder, causes, CaseResult(None, 0.0, "", 0.0))
+    _save_result(folder, causes, CaseResult(None, 0.0, "", 0.0))
 
 
 def find_cases(paths: Iterable[Path]) -> list[Path]:
@@ -96,7 +137,7 @@ def find_cases(paths: Iterable[Path]) -> list[Path]:
         file
         for path in paths
         for file in path.rglob(CASE_FILE)
-        if SOURCES not in file.relative_to(path).parts
+        if not any(part == SOURCES or part.startswith(WORK_PREFIX) for part in file.relative_to(path).parts)
     )
     return sorted({file.parent for file in case_files if (file.parent / "incident.json").exists()})
 
@@ -121,7 +162,7 @@ def recheck(folder: Path, *, accept: bool = False) -> tuple[tuple[KnownCause, ..
         )
         new_result = _evaluate_case(analysis.incident, causes, stored_incident.about.get("profile"))[0]
     if accept:
-        _write_case(folder, causes, new_result)
+        _save_result(folder, load_case(folder)[0], new_result)  # The causes may have been edited meanwhile.
     return causes, saved_result, new_result
 
 
@@ -216,9 +257,9 @@ def matches_known_causes(entry: Mapping[str, Any], causes: Sequence[KnownCause],
     return not accepted_names.isdisjoint(entry.get("alike", ()))
 
 
-def _write_case(folder: Path, causes: Sequence[KnownCause], result: CaseResult) -> None:
+def _format_case(causes: Sequence[KnownCause], result: CaseResult) -> str:
     case = {"format": FORMAT, "causes": list(map(str, causes)), **asdict(result)}
-    (folder / CASE_FILE).write_text(json.dumps(case, indent=2), encoding="utf-8")
+    return json.dumps(case, indent=2)
 
 
 def load_case(folder: Path) -> tuple[tuple[KnownCause, ...], CaseResult]:

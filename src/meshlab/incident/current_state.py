@@ -48,9 +48,12 @@ On a busy host, the first responses take seconds.
 def read_final_state(folder: Path, topology: Topology) -> tuple[ClusterCondition, tuple[str, ...]]:
     """Return the cluster state at the end of an incident's evidence, and caveats about it."""
     from meshlab.incident.pipeline import load_summary, read_incident
+    from meshlab.incident.remasking import mask_again
 
-    incident = read_incident(folder)
-    replicas = _describe_replicas(read_intervals(load_summary(folder) or {}))
+    with TemporaryDirectory(prefix="meshlab-") as scratch:
+        folder = mask_again(folder, Path(scratch))
+        incident = read_incident(folder)
+        replicas = _describe_replicas(read_intervals(load_summary(folder) or {}))
     if (timeline := incident.recorded_timeline) is not None:
         caveats = _list_caveats(timeline, incident.topology)
         return infer_condition_from_recording(timeline, incident.topology), (*replicas, *caveats)

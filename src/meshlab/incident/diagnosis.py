@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from meshlab.importers.snapshot.health import unix_time
 from meshlab.incident.advise.actions import build_advice, build_check_command
 from meshlab.incident.detect.capture import Capture
 from meshlab.incident.detect.chains.replicas import ReplicaHistory
@@ -36,7 +37,6 @@ from meshlab.incident.rank.hypotheses import EpisodeRanking, Hypothesis, rank_ep
 from meshlab.incident.rank.ranking import SURE, nothing_failed
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
-from meshlab.model.snapshot.health import unix_time
 
 MAX_ERRORS_PER_LOG = 3
 """Errors of one log beyond this number are listed after those of all other logs."""

@@ -5,30 +5,51 @@ from __future__ import annotations
 import filecmp
 import shutil
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from meshlab.incident.changes.baseline import load_baseline
+from meshlab.base.folders import hold_folder, recover_folder, stage_folder
+from meshlab.base.folders.generated import INDEX_FILE as FILES_INDEX
+from meshlab.incident.collect.files.masking.copies import copy_masked
 from meshlab.incident.collect.files.store import INDEX_FILE, SOURCES, STATEMENT_FILE, is_incident_folder
-from meshlab.incident.edits.applying import apply_saved_edits
 from meshlab.incident.edits.model import Edits
-from meshlab.incident.edits.statement import is_statement, merge_statement, read_statement
-from meshlab.incident.edits.storage import load_edits, save_edits
+from meshlab.incident.edits.statement import is_statement, read_statement
+from meshlab.incident.edits.storage import (
+    EDITS_FILE,
+    EditsRead,
+    load_edits,
+    log_backups,
+    save_edits,
+    stage_edits,
+)
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.pipeline import (
     analyse_files,
-    get_applied_zones,
-    get_requested_period,
     has_outdated_zones,
     load_summary,
+    read_incident,
 )
-from meshlab.incident.record import HEADER_FILE, SAMPLES_FILE, Incident
+from meshlab.incident.record import (
+    HEADER_FILE,
+    SAMPLES_FILE,
+    TOPOLOGY_FILE,
+    Incident,
+    get_applied_zones,
+    get_metadata,
+    is_masked_by_this_release,
+    read_incident_header,
+)
+from meshlab.incident.remasking import DERIVED_FILES, get_stored_options, mask_again
+from meshlab.incident.store.folder import (
+    commit_analysis,
+    describe_consent,
+    list_regular_files,
+    read_source_digests,
+)
 from meshlab.incident.store.ingest import Progress
 from meshlab.model import InputError
-from meshlab.model.parsing import read_json
 
 
 def open_incident(
@@ -54,7 +75,8 @@ def open_incident(
     statements = list(filter(is_statement, paths))
     paths = [path for path in paths if path not in statements]
     name = paths[0].resolve().name if paths else "incident"
-    edits: Edits = ()
+    for path in paths:
+        recover_folder(path)
     if len(paths) > 1:
         name += f" and {len(paths) - 1} more"
     elif paths and ((first_path := paths[0]) / HEADER_FILE).is_file() and is_incident_folder(first_path):
@@ -63,66 +85,96 @@ def open_incident(
         if reuse and not options and not statements:
             incident, summary = _open_stored(first_path, folder)
             return incident, summary if at is None else select(summary, at=at)
-        edits = load_edits(first_path)
         if not (first_path / SAMPLES_FILE).is_file():
             stored_incident = Incident.load(first_path)
-            paths = [first_path / SOURCES] if any((first_path / SOURCES).glob("*")) else []
-            # The stated period selects the messages of a chat.
-            statements = statements or list(filter(is_statement, [first_path / STATEMENT_FILE]))
             name = stored_incident.name
             options = get_stored_options(stored_incident) | options
     analysis = analyse_files([*paths, *statements], folder, name=name, progress=progress, at=at, **options)
-    if not edits:
-        return analysis.incident, analysis.to_dict()
-    save_edits(folder, merge_statement(edits, read_statement(statements[0])) if statements else edits)
-    return analysis.incident, apply_saved_edits(analysis.summary, folder, select_edited=at is None)
+    return analysis.incident, analysis.to_dict()
 
 
-def get_stored_options(incident: Incident) -> dict[str, Any]:
-    """Return the arguments of `analyse_files` that an incident was created with.
-
-    They are stored under ``"asked"``. ``"designed"`` means that the topology came from a spec, not from the logs.
-    """
-    options = incident.about.get("asked", {})
-    return {
-        "topology": incident.topology if options.get("designed", True) else None,
-        "aliases": options.get("map"),
-        "zone": options.get("zone", ""),
-        "year": options.get("year"),
-        "about": options.get("about"),
-        "alert": options.get("alert"),
-        "baseline": load_baseline(incident.folder) if incident.folder else None,
-        "period": get_requested_period(incident),
-    }
-
-
-def save_incident(stored: Path, folder: Path, edits: Edits) -> None:
+def save_incident(
+    stored: Path, folder: Path, edits: Edits, read: EditsRead, *, overwrite: bool = False
+) -> None:
     """Copy a stored incident with these edits. If `folder` already has the same evidence, only write the edits.
 
     Raises
     ------
     InputError
-        The folder contains anything else, or cannot be written.
+        The folder contains anything else, has edits that would be lost without `overwrite`, or cannot be written.
     """
-    if not _has_same_evidence(stored, folder):
-        if folder.is_file() or (folder.is_dir() and any(folder.iterdir())):
-            raise InputError.single(
-                folder, "exists and does not contain this incident", "choose a new folder"
-            )
-        if folder.resolve().is_relative_to(stored.resolve()):
-            raise InputError.single(folder, "is inside the incident's folder", "choose another folder")
-        _copy_regular_files(stored, folder)
-    elif get_applied_zones(Incident.load(stored).about) != get_applied_zones(Incident.load(folder).about):
-        _copy_regular_files(stored, folder)
-    save_edits(folder, edits)
+    if folder.is_file():
+        raise InputError.single(folder, "exists and does not contain this incident", "choose a new folder")
+    with hold_folder(folder):
+        has_same_evidence = _has_same_evidence(stored, folder)
+        if not (has_same_evidence or _is_original(folder, read)):
+            _copy_incident(stored, folder, edits)
+            read.add_folder(folder)
+            return
+        if has_same_evidence and _read_zones(stored) != _read_zones(folder):
+            _replace_analysis(stored, folder, edits, read, overwrite=overwrite)
+        else:
+            save_edits(folder, edits, read, overwrite=overwrite)
 
 
-def apply_changed_zones(folder: Path) -> None:
+def _is_original(folder: Path, read: EditsRead) -> bool:
+    """Return whether an incident was loaded from this folder of an earlier release, and may be its masked copy."""
+    is_outdated = is_incident_folder(folder) and not is_masked_by_this_release(folder)
+    return is_outdated and folder.resolve() in read.folders
+
+
+def _read_zones(folder: Path) -> dict[str, str]:
+    return get_applied_zones(get_metadata(read_incident_header(folder)))
+
+
+def _replace_analysis(stored: Path, folder: Path, edits: Edits, read: EditsRead, *, overwrite: bool) -> None:
+    """Give a folder these edits, and another analysis of the same evidence."""
+    with stage_folder(folder) as stage:
+        for name in list_regular_files(stored):
+            if name.partition("/")[0] not in (SOURCES, EDITS_FILE, STATEMENT_FILE, FILES_INDEX):
+                stage.write(name, stored / name)
+        backups = stage_edits(stage, edits, read, overwrite=overwrite)
+        hint = describe_consent(folder)
+        commit_analysis(stage, overwrite=overwrite, hint=hint, checked=[STATEMENT_FILE, *backups.values()])
+        read.add_folder(folder)
+    log_backups(folder, backups)
+
+
+def _copy_incident(stored: Path, folder: Path, edits: Edits) -> None:
+    if any(folder.iterdir()):
+        raise InputError.single(folder, "exists and does not contain this incident", "choose a new folder")
+    if folder.resolve().is_relative_to(stored.resolve()):
+        raise InputError.single(folder, "is inside the incident's folder", "choose another folder")
+    with stage_folder(folder) as stage:
+        for name in list_regular_files(stored):
+            if _is_analysis_file(name):
+                stage.write(name, stored / name)
+            else:
+                copy_masked(stored / name, stage.path / name)
+        stage_edits(stage, edits, EditsRead())
+        stage.commit()
+
+
+def _is_analysis_file(name: str) -> bool:
+    """Return whether an analysis wrote a file from masked evidence. Any other can have a secret."""
+    return name.partition("/")[0] in (
+        SOURCES,
+        INDEX_FILE,
+        FILES_INDEX,
+        HEADER_FILE,
+        TOPOLOGY_FILE,
+        *DERIVED_FILES,
+    )
+
+
+def apply_changed_zones(folder: Path, *, overwrite: bool = False) -> None:
     """Analyse an incident folder again if the zones of files in its statement have changed."""
     if has_outdated_zones(folder):
         with TemporaryDirectory(prefix="meshlab-") as scratch:
+            read = EditsRead()
+            read.add_folder(folder)
             open_incident([folder], Path(scratch))
-            save_incident(Path(scratch), folder, load_edits(folder))
+            save_incident(Path(scratch), folder, load_edits(folder), read, overwrite=overwrite)
 
 
 def _has_same_evidence(first: Path, second: Path) -> bool:
@@ -132,24 +184,20 @@ def _has_same_evidence(first: Path, second: Path) -> bool:
         return False
     if filecmp.cmp(first / name, second / name, shallow=False):
         return True
-    digests = _read_digests(first) if name == INDEX_FILE else {}
-    return bool(digests) and digests == _read_digests(second)
-
-
-def _read_digests(folder: Path) -> dict[str, str]:
-    """Return the digest of each stored file. Unlike the rest of the index, they stay when evidence is read again."""
-    with suppress(InputError, KeyError, TypeError):
-        return {row["name"]: row["sha256"] for row in read_json(folder / INDEX_FILE)["sources"]}
-    return {}
+    digests = read_source_digests(first)
+    return bool(digests) and digests == read_source_digests(second)
 
 
 def _open_stored(original: Path, scratch: Path) -> tuple[Incident, dict[str, Any]]:
-    folder = original.absolute()
+    folder = mask_again(original, scratch).absolute()
+    is_copy = folder != original.absolute()
     # Reading and explaining a recording both update its folder, so they work on a copy.
-    if (original / SAMPLES_FILE).is_file() or Incident.load(original).samples:
+    if not is_copy and ((original / SAMPLES_FILE).is_file() or Incident.load(original).samples):
         folder = scratch / original.resolve().name
         _copy_regular_files(original, folder)
     try:
+        if (folder / SAMPLES_FILE).is_file():
+            read_incident(folder, overwrite=True)  # The original is unchanged.
         summary = load_summary(folder)
     except InputError as error:
         raise InputError(
@@ -162,13 +210,11 @@ def _open_stored(original: Path, scratch: Path) -> tuple[Incident, dict[str, Any
 
 
 def _copy_regular_files(original: Path, copy: Path) -> None:
-    """Copy the regular files of a folder. Permissions are not copied, and symbolic links are skipped."""
-    for path in original.rglob("*"):
-        if path.is_file() and not path.is_symlink():
-            target = copy / path.relative_to(original)
-            try:
-                target.parent.mkdir(parents=True, exist_ok=True)
-                shutil.copyfile(path, target)
-            except OSError as error:
-                hint = "check its permissions and the free space on the destination disk"
-                raise InputError.single(path, f"cannot be copied: {error.strerror}", hint) from None
+    """Copy a folder to a scratch folder, without permissions."""
+    for name in list_regular_files(original):
+        try:
+            (copy / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(original / name, copy / name)
+        except OSError as error:
+            hint = "check its permissions and the free space on the destination disk"
+            raise InputError.single(original / name, f"cannot be copied: {error.strerror}", hint) from None

@@ -13,11 +13,23 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.folders import recover_folder, stage_folder
+from meshlab.base.formats import check_document
+from meshlab.base.parsing import read_json
+from meshlab.importers.snapshot import Snapshot
+from meshlab.importers.snapshot.storage import save_snapshot
 from meshlab.incident.catalogue.table import Catalogue, load_catalogue
-from meshlab.incident.changes.baseline import store_baseline
+from meshlab.incident.changes.baseline import BASELINE_FILE, load_baseline
 from meshlab.incident.changes.triggers import add_changes
-from meshlab.incident.collect.files.store import INDEX_FILE, LOGS_FOLDER, STATEMENT_FILE
-from meshlab.incident.collect.observe.samples import WatchSamples, is_samples_file, read_samples
+from meshlab.incident.collect.files.earlier import EarlierEvidence
+from meshlab.incident.collect.files.store import (
+    INDEX_FILE,
+    LOGS_FOLDER,
+    SOURCES,
+    STATEMENT_FILE,
+    is_incident_folder,
+)
+from meshlab.incident.collect.observe.samples import WatchSamples, read_samples
 from meshlab.incident.detect.alerts import list_alert_periods
 from meshlab.incident.detect.capture import Capture, capture_state
 from meshlab.incident.detect.chains.clock_offsets import list_offset_warnings
@@ -43,9 +55,9 @@ from meshlab.incident.detect.state import (
 from meshlab.incident.detect.table import detect_findings, sort_findings
 from meshlab.incident.detect.timeline import build_observed_timeline
 from meshlab.incident.diagnosis import diagnose
-from meshlab.incident.edits.applying import apply_saved_edits
+from meshlab.incident.edits.applying import apply_edits, apply_saved_edits
 from meshlab.incident.edits.statement import is_statement, read_statement
-from meshlab.incident.edits.storage import find_statement, store_statement
+from meshlab.incident.edits.storage import carry_edits, find_statement, load_edits, stage_statement
 from meshlab.incident.episodes.baseline import Baseline
 from meshlab.incident.episodes.entries import collect_entries
 from meshlab.incident.episodes.log_digests import digest_failing_logs
@@ -58,43 +70,58 @@ from meshlab.incident.graph.interface import ObjectDiagnosis
 from meshlab.incident.graph.logs import LogIndex, LogStore
 from meshlab.incident.graph.objects import ObjectIndex
 from meshlab.incident.graph.subjects import Subjects
-from meshlab.incident.impact.assessment import describe_failing_requests
+from meshlab.incident.impact.assessment import add_stated_requests, describe_failing_requests
 from meshlab.incident.impact.client_failures import find_client_failures
 from meshlab.incident.record import (
     HEADER_FILE,
+    INTERRUPTED_NOTE,
     SAMPLES_FILE,
     TOPOLOGY_FILE,
     Incident,
     analyse_samples,
     begin_recording,
+    find_recorded_profile,
+    find_recorded_topology,
+    get_applied_zones,
+    get_metadata,
+    get_requested_period,
+    is_masked_by_this_release,
+    mark_as_masked,
+    read_file_sizes,
     read_incident_header,
+    read_stored_settings,
 )
 from meshlab.incident.series.origins import trace_shifts
 from meshlab.incident.store.documents import TABLE_FORMAT
 from meshlab.incident.store.events import iter_evidence_rows
+from meshlab.incident.store.folder import (
+    check_destination,
+    commit_analysis,
+    describe_consent,
+    inherit_notes,
+    replace_copies,
+)
 from meshlab.incident.store.ingest import (
     IngestResult,
     Progress,
+    find_chats,
     ingest,
     require_lines_in_window,
+    require_stored_input,
     summarize_ingest,
 )
 from meshlab.incident.store.lines import read_original_lines
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW, EvidenceRow, sort_rows
+from meshlab.incident.store.samples import build_recording_metadata, correct_epoch, select_recording
 from meshlab.incident.store.snapshot import assemble
 from meshlab.incident.store.spans import read_log_spans
 from meshlab.incident.store.templates import build_templates
 from meshlab.incident.store.topology import build_provisional_topology, derive_topology
 from meshlab.model import InputError, Timeline, Topology
-from meshlab.model.errors import Problem
-from meshlab.model.formats import check_document
-from meshlab.model.parsing import read_json
-from meshlab.model.snapshot import Snapshot
-from meshlab.model.spec import load
+from meshlab.model.spec import load_stored
 
 SUMMARY_FILE = "gathered.json"
 FORMAT = "meshlab-gathered-1"
-INTERRUPTED_NOTE = "logs and events: the recording was cut short before they were collected"
 _ALL_MESSAGES = (0.0, 2.0**33)
 """A finite period, because a chat of several days is not stored for an unbounded one."""
 _EMPTY_TIMELINE = Timeline("observed", 0.0)
@@ -147,9 +174,13 @@ def analyse_files(
     baseline: Snapshot | None = None,
     alert: Alert | None = None,
     file_zones: Mapping[str, str] | None = None,
+    overwrite: bool = False,
+    require_input: bool = True,
 ) -> PipelineResult:
     """Diagnose files, folders, archives or standard input, and store the incident in `folder`.
 
+    If the folder has an incident, the files are added to its evidence, and its `StoredSettings` are the defaults.
+    Otherwise those of an incident folder among `paths` are. That folder's notes and edits are copied too.
     A statement among `paths`, or at the top of one of them, is stored and applied. See `ingest` for the parameters
     not listed here.
 
@@ -173,94 +204,112 @@ def analyse_files(
         The symptom to explain. It supplies the defaults of `about` and `at`.
     file_zones
         Read stored evidence again with these zones of files, instead of the statement's. Its chats are not cut again.
+    overwrite
+        Replace files that the user has edited, and keep backups.
+    require_input
+        Refuse `paths` if nothing of them can be stored.
 
     Raises
     ------
     InputError
-        No input is readable or within the period, a rule is invalid, or `folder` holds other data.
+        No input is readable or within the period, a rule is invalid, or `folder` holds other data. Nothing changes.
     """
-    if (folder / SAMPLES_FILE).exists():
-        message = "contains a recorded incident, which would be overwritten"
-        hint = f"copy the files into {folder / LOGS_FOLDER}, or pass it as an input and write elsewhere: -o FOLDER"
-        raise InputError.single(folder, message, hint)
     catalogue = load_catalogue(rules)
     statement = find_statement(list(map(Path, paths)))
-    paths = [path for path in paths if not is_statement(Path(path))]
-    if not paths and topology is None:
-        raise InputError.single(
-            "--spec", "is needed without evidence", "pass the cluster that had the incident"
+    inputs = [Path(path) for path in paths if not is_statement(Path(path))]
+    with stage_folder(folder) as stage:
+        check_destination(folder, inputs)
+        origins = list(filter(is_incident_folder, inputs))
+        for path in (folder, *origins):
+            load_edits(path)  # Invalid edits are refused before anything changes.
+        base = origins[0] if origins and not (folder / HEADER_FILE).exists() else folder
+        earlier = EarlierEvidence(stage)
+        stored = read_stored_settings(base)
+        if base != folder:
+            stored = replace(stored, name="")
+            baseline = load_baseline(base) if baseline is None else baseline
+        topology = topology or stored.topology or find_recorded_topology(inputs)
+        aliases = {**stored.aliases, **(aliases or {})}
+        zone, year, name = zone or stored.zone, year or stored.year, stored.name or name or folder.name
+        if not (inputs or earlier.copies) and topology is None:
+            hint = "pass the cluster that had the incident"
+            raise InputError.single("--spec", "is needed without evidence", hint)
+        if baseline is not None:
+            save_snapshot(baseline, stage.path / BASELINE_FILE)
+        if statement:
+            stage_statement(stage, statement)
+        own = find_statement([stage.path]) or find_statement([folder])
+        stated = read_statement(own) if own else None
+        chat_period = (seconds(stated.start), seconds(stated.end)) if stated else None
+        if file_zones is not None:
+            chat_period = _ALL_MESSAGES
+        elif stated:
+            file_zones = stated.file_zones
+        ingested = ingest(
+            inputs,
+            stage.path,
+            topology=topology,
+            aliases=aliases,
+            zone=zone,
+            year=year,
+            progress=progress,
+            requested=period,
+            stated=chat_period,
+            file_zones=file_zones,
+            destination=folder,
+            earlier=earlier,
         )
-    recordings = [
-        Path(path)
-        for path in paths
-        if (Path(path) / SAMPLES_FILE).is_file() and (Path(path) / TOPOLOGY_FILE).is_file()
-    ]
-    if topology is None and recordings:
-        topology = load(recordings[0] / TOPOLOGY_FILE)
-    profile = (
-        _get_metadata(read_incident_header(recordings[0])).get("profile")
-        if recordings and (recordings[0] / HEADER_FILE).exists()
-        else None
-    )
-    stated = read_statement(statement) if statement else None
-    chat_period = (seconds(stated.start), seconds(stated.end)) if stated else None
-    if file_zones is not None:
-        chat_period = _ALL_MESSAGES
-    elif own := statement or find_statement([folder]):
-        file_zones = read_statement(own).file_zones
-    ingested = ingest(
-        paths,
-        folder,
-        topology=topology,
-        aliases=aliases,
-        zone=zone,
-        year=year,
-        progress=progress,
-        requested=period,
-        stated=chat_period,
-        file_zones=file_zones,
-    )
-    if paths and not (ingested.tallies or statement):
-        problems = [
-            Problem(skipped.name, 0, 0, skipped.reason) for skipped in ingested.not_read[:MAX_LISTED_LINES]
-        ]
-        raise InputError(problems or [Problem(str(path), 0, 0, "contains nothing to read") for path in paths])
-    options = {"designed": topology is not None, "map": dict(aliases or {}), "zone": zone, "year": year}
-    if period != UNBOUNDED_WINDOW:
-        options["within"] = [end if math.isfinite(end) else None for end in period]
-    if ingested.zones.stated:
-        options["file_zones"] = dict(ingested.zones.stated)
-    if about is not None:
-        options["about"] = about
-    if alert is not None:
-        options["alert"] = alert
-    base_incident = Incident(
-        name or folder.name,
-        topology or build_provisional_topology(ingested.names, name or folder.name),
-        _EMPTY_TIMELINE,
-        not_collected=tuple(f"{skipped.name} {skipped.reason}" for skipped in ingested.not_read),
-        about={"asked": options, **({"profile": profile} if profile else {})},
-    )
-    store_baseline(folder, baseline)
-    if statement:
-        store_statement(statement, folder)
-    result = _analyse(
-        ingested, base_incident, catalogue, has_spec=topology is not None, at=at, earlier=baseline
-    )
-    if period != UNBOUNDED_WINDOW:
-        require_lines_in_window(ingested, period)  # Checked last, so that the folder never mixes two runs.
-    return result
+        # An incident folder need not have any evidence.
+        if require_input and not statement and (inputs != origins or (inputs and ingested.skipped_inputs)):
+            require_stored_input(ingested, inputs)
+        if period != UNBOUNDED_WINDOW:
+            require_lines_in_window(ingested, period)
+        options = {"designed": topology is not None, "map": aliases, "zone": zone, "year": year}
+        if period != UNBOUNDED_WINDOW:
+            options["within"] = [end if math.isfinite(end) else None for end in period]
+        if ingested.zones.stated:
+            options["file_zones"] = dict(ingested.zones.stated)
+        if about is not None:
+            options["about"] = about
+        if alert is not None:
+            options["alert"] = alert
+        profile = find_recorded_profile(inputs) or stored.profile
+        metadata = {"asked": options, **({"profile": profile} if profile else {})}
+        # A stored chat is never cut, and one of an earlier release may be whole.
+        if is_masked_by_this_release(folder) or not find_chats(earlier.copies.values()):
+            metadata = mark_as_masked(metadata)
+        base_incident = Incident(
+            name,
+            topology or build_provisional_topology(ingested.names, name),
+            _EMPTY_TIMELINE,
+            not_collected=tuple(f"{skipped.name} {skipped.reason}" for skipped in ingested.not_read),
+            about=metadata,
+        )
+        baseline = load_baseline(folder) if baseline is None else baseline
+        result = _analyse(
+            ingested, base_incident, catalogue, has_spec=topology is not None, at=at, earlier=baseline
+        )
+        inherit_notes(stage, origins)
+        carry_edits(stage, [path / SUMMARY_FILE for path in (*origins, folder)], result.summary)
+        if stated:
+            # A statement that does not fit the cluster or the evidence is refused before anything changes.
+            edited = apply_edits(result.summary, (stated,), result.incident.topology, select_edited=True)
+            add_stated_requests(result.incident, edited)
+        if topology is not None and topology is stored.topology and base == folder:
+            (stage.path / TOPOLOGY_FILE).unlink()  # The stored spec keeps the user's comments.
+        commit_analysis(stage, overwrite=overwrite)
+        return _locate(result, folder, select_edited=at is None)
 
 
-def get_requested_period(incident: Incident) -> tuple[float, float]:
-    """Return the period that the analysis of an incident was limited to, in Unix seconds."""
-    since, until = incident.about.get("asked", {}).get("within") or (None, None)
-    return -math.inf if since is None else since, math.inf if until is None else until
-
-
-def get_applied_zones(about: Mapping[str, Any]) -> dict[str, str]:
-    """Return the zones of files with which an incident's evidence was read."""
-    return dict(about.get("asked", {}).get("file_zones", {}))
+def _locate(result: PipelineResult, folder: Path, *, select_edited: bool = True) -> PipelineResult:
+    """Return a committed analysis with the paths and the edits of its folder."""
+    sources = [replace(source, path=folder / SOURCES / source.name) for source in result.ingested.sources]
+    return replace(
+        result,
+        incident=replace(result.incident, folder=folder),
+        ingested=replace(result.ingested, folder=folder, sources=tuple(sources)),
+        summary=apply_saved_edits(result.summary, folder, select_edited=select_edited),
+    )
 
 
 def has_outdated_zones(folder: Path) -> bool:
@@ -268,7 +317,7 @@ def has_outdated_zones(folder: Path) -> bool:
     is_analysed = (folder / SUMMARY_FILE).is_file() and not (folder / SAMPLES_FILE).exists()
     if not (is_analysed and is_statement(folder / STATEMENT_FILE)):
         return False
-    applied = get_applied_zones(_get_metadata(read_incident_header(folder)))
+    applied = get_applied_zones(get_metadata(read_incident_header(folder)))
     return applied != read_statement(folder / STATEMENT_FILE).file_zones
 
 
@@ -280,55 +329,58 @@ def analyse_recording(
     notes: str = "",
     not_collected: Sequence[str] = (),
     about: Mapping[str, Any] | None = None,
+    overwrite: bool = False,
 ) -> Incident:
     """Build an incident from the ``samples.jsonl`` and ``logs/`` of a recording.
 
     Raises
     ------
     InputError
-        The samples file is corrupt. The error names the line.
+        The samples file is corrupt, or an edited file would be replaced without `overwrite`.
     """
     samples = read_samples(folder / SAMPLES_FILE)
     if not (folder / HEADER_FILE).exists():
         begin_recording(folder, topology, name or folder.name, about or {})
-    file_sizes = _read_file_sizes(folder)
-    ingested = ingest([folder], folder, topology=topology)
-    # An empty log is not missing evidence, and the collectors have already reported their own failures.
-    unread = (
-        f"{skipped.name} {skipped.reason}" for skipped in ingested.not_read if file_sizes.get(skipped.name)
-    )
-    missing = tuple(dict.fromkeys((*not_collected, *unread)))
-    base_incident = Incident(
-        name or folder.name,
-        topology,
-        _EMPTY_TIMELINE,
-        (),
-        notes,
-        None,
-        missing,
-        {**(about or {}), "read": file_sizes},
-    )
-    return _analyse(ingested, base_incident, load_catalogue(), samples=samples).incident
+    file_sizes = read_file_sizes(folder)
+    with stage_folder(folder) as stage:
+        ingested = ingest([folder], stage.path, topology=topology, destination=folder)
+        # An empty log is not missing evidence, and the collectors have already reported their own failures.
+        unread = (f"{file.name} {file.reason}" for file in ingested.not_read if file_sizes.get(file.name))
+        missing = tuple(dict.fromkeys((*not_collected, *unread)))
+        metadata = mark_as_masked({**(about or {}), "read": file_sizes})
+        base_incident = Incident(
+            name or folder.name, topology, _EMPTY_TIMELINE, notes=notes, not_collected=missing, about=metadata
+        )
+        result = _analyse(ingested, base_incident, load_catalogue(), samples=samples)
+        carry_edits(stage, [folder / SUMMARY_FILE], result.summary)
+        replace_copies(stage, overwrite=overwrite)
+        commit_analysis(stage, overwrite=overwrite, hint=describe_consent(folder))
+        return _locate(result, folder).incident
 
 
-def read_incident(folder: Path) -> Incident:
+def read_incident(folder: Path, *, overwrite: bool = False) -> Incident:
     """Load an incident. A recording is analysed again if it was interrupted or its files have changed.
 
     Raises
     ------
     InputError
-        The folder is not an incident, or one of its files cannot be read.
+        The folder is not an incident, or one of its files cannot be read. See also `analyse_recording`.
     """
     header = read_incident_header(folder)
     if header.get("unfinished"):
-        topology = load(folder / TOPOLOGY_FILE)
+        topology = load_stored(folder / TOPOLOGY_FILE)
         name = str(header.get("name", folder.name))
         return analyse_recording(
-            folder, topology, name, not_collected=(INTERRUPTED_NOTE,), about=_get_metadata(header)
+            folder,
+            topology,
+            name,
+            not_collected=(INTERRUPTED_NOTE,),
+            about=get_metadata(header),
+            overwrite=overwrite,
         )
     incident = Incident.load(folder)
     if not (folder / SAMPLES_FILE).is_file() or (
-        "names" in incident.about and incident.about.get("read") == _read_file_sizes(folder)
+        "names" in incident.about and incident.about.get("read") == read_file_sizes(folder)
     ):
         return incident
     missing = [note for note in incident.not_collected if not note.startswith(f"{LOGS_FOLDER}/")]
@@ -339,58 +391,8 @@ def read_incident(folder: Path) -> Incident:
         notes=incident.notes,
         not_collected=missing,
         about=incident.about,
+        overwrite=overwrite,
     )
-
-
-def _get_metadata(header: Mapping[str, Any]) -> dict[str, Any]:
-    return header["about"] if isinstance(header.get("about"), dict) else {}
-
-
-def _read_file_sizes(folder: Path) -> dict[str, int]:
-    """Return the size in bytes of each file of a recording, by relative path."""
-    files = [
-        folder / SAMPLES_FILE,
-        *sorted(path for path in (folder / LOGS_FOLDER).rglob("*") if path.is_file()),
-    ]
-    return {path.relative_to(folder).as_posix(): path.stat().st_size for path in files}
-
-
-def _select_recording(
-    ingested: IngestResult, topology: Topology, has_spec: bool
-) -> tuple[WatchSamples | None, list[str]]:
-    """Return the longest usable recording, and a note on why each of the others is read only as a log."""
-    recordings: list[WatchSamples] = []
-    notes = []
-    for source in ingested.sources:
-        if not is_samples_file(source.path):
-            continue
-        try:
-            samples = read_samples(source.path, source.name)
-        except InputError as error:
-            notes.append(f"{source.name} is an incomplete recording: {error.problems[0].message}")
-            continue
-        probed = samples.group_by_component("machine").keys()
-        if has_spec and probed and all(name in topology for name in probed):
-            recordings.append(samples)
-        else:
-            notes.append(
-                f"{source.name} records machines that are not in the spec: pass its spec with --spec"
-            )
-    recordings.sort(key=lambda recording: -recording.horizon)
-    notes += [
-        f"{recording.source} is a second recording: analyse it separately" for recording in recordings[1:]
-    ]
-    return next(iter(recordings), None), notes
-
-
-def _correct_epoch(samples: WatchSamples, stored_rows: Sequence[EvidenceRow]) -> WatchSamples:
-    """Correct the epoch of the samples if the logs prove that the observer's clock is skewed."""
-    first_row = min(
-        (row for row in stored_rows if row.source == samples.source), key=lambda row: row.line, default=None
-    )
-    if first_row is None or not first_row.dated or first_row.t_lo <= samples.epoch <= first_row.t_hi:
-        return samples
-    return replace(samples, epoch=first_row.time)
 
 
 def _analyse(
@@ -403,11 +405,11 @@ def _analyse(
     at: float | None = None,
     earlier: Snapshot | None = None,
 ) -> PipelineResult:
-    """Run the stages that follow the store, and save the result. `base_incident` supplies the name and options."""
+    """Run the stages that follow the store, and stage the result. `base_incident` supplies the name and options."""
     folder = ingested.folder
     cluster = base_incident.topology
     within = get_requested_period(base_incident)
-    samples, recording_notes = (samples, []) if samples else _select_recording(ingested, cluster, has_spec)
+    samples, recording_notes = (samples, []) if samples else select_recording(ingested, cluster, has_spec)
 
     stored_rows, metrics_notes = exclude_mixed_clusters(
         sort_rows(iter_evidence_rows(folder, fold_bursts=True))
@@ -423,7 +425,7 @@ def _analyse(
     ]
     objects = ObjectIndex(capture)
     logs = LogIndex(objects, all_evidence, LogStore(folder, ingested.sources, messages))
-    samples = samples and _correct_epoch(samples, evidence.rows)
+    samples = samples and correct_epoch(samples, evidence.rows)
     readings = collect_readings(folder, all_evidence, logs.find, messages, samples)
     replicas = build_histories(readings, capture, within)
     log_findings = tuple(detect_outages(replicas, log_findings, evidence))
@@ -479,7 +481,7 @@ def _analyse(
     )  # Without an episode, the headline also depends on the alerts and these logs.
     named_rows = _resolve_member_ids(evidence, samples)
     metadata = (
-        _build_recording_metadata(ingested, samples)
+        build_recording_metadata(ingested, samples)
         if samples
         else {
             "gathered": True,
@@ -497,7 +499,6 @@ def _analyse(
     ).save(folder)
     summary["failing_requests"] = describe_failing_requests(incident, within)
     (folder / SUMMARY_FILE).write_text(json.dumps(summary, indent=2, ensure_ascii=False), encoding="utf-8")
-    summary = apply_saved_edits(summary, folder, select_edited=at is None)
     return PipelineResult(incident, ingested, all_findings, summary, snapshot)
 
 
@@ -522,15 +523,6 @@ def _resolve_member_ids(evidence: Evidence, samples: WatchSamples | None) -> tup
         for row in evidence.rows
         if not samples or row.source != samples.source
     )
-
-
-def _build_recording_metadata(ingested: IngestResult, samples: WatchSamples) -> dict[str, Any]:
-    """Return the recording's file, and the other names of each machine, including its Vault pods."""
-    names = {name: list(aliases) for name, aliases in ingested.names.machines.items()}
-    for machine, vault_samples in samples.group_by_component("vault").items():
-        pods = (str(sample.answer["pod"]) for sample in vault_samples if sample.answer.get("pod"))
-        names[machine] = list(dict.fromkeys((*names.get(machine, ()), *pods)))
-    return {"watch": samples.source, "names": names}
 
 
 def _build_summary(
@@ -566,12 +558,13 @@ def load_summary(folder: Path) -> dict[str, Any] | None:
     InputError
         The summary is missing, invalid or in another format version.
     """
+    recover_folder(folder)
     if not (folder / HEADER_FILE).exists():
         return None
     if (folder / SAMPLES_FILE).exists():
         read_incident(folder)
     if (
-        not _get_metadata(read_incident_header(folder)).keys() & {"gathered", "read"}
+        not get_metadata(read_incident_header(folder)).keys() & {"gathered", "read"}
         and not (folder / INDEX_FILE).exists()
     ):
         return None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -10,6 +11,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.folders import write_folder
 from meshlab.incident.advise.recorded_causes import serialize_explanation
 from meshlab.incident.collect.observe.timeline_builder import find_initial_leaders
 from meshlab.incident.edits.applying import edit_ranking, remove_edits
@@ -30,7 +32,9 @@ from meshlab.incident.report.episode.recorded import is_simulated, summarize_rec
 from meshlab.incident.report.episode.replay import CauseSimulation, NotSimulated, check_prediction
 from meshlab.model import InputError
 from meshlab.model.health.forks import judge_as_observed
-from meshlab.parameters import Parameters
+from meshlab.simulate.parameters import Parameters
+
+_LOG = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
@@ -48,12 +52,11 @@ class PostMortem:
     automatic: Explanation
     summary: Summary
     simulation: CauseSimulation | NotSimulated
-    author: str = ""
 
     @cached_property
     def report(self) -> Report:
         facts = collect_facts(self.incident, self.summary, self.simulation, self.explanation)
-        return replace(build_report(facts, author=self.author), outages=self.replay.outages)
+        return replace(build_report(facts), outages=self.replay.outages)
 
     def to_dict(self) -> dict[str, Any]:
         return {
@@ -70,7 +73,6 @@ def post_mortem(
     parameters: Parameters | None = None,
     replicates: int = 200,
     seed: int = 0,
-    author: str = "",
     progress: Progress | None = None,
     edits: Edits | None = None,
     automatic: Explanation | None = None,
@@ -138,6 +140,16 @@ def post_mortem(
     else:
         simulation = NotSimulated("no fault was found" if explanation.known else "the cause is unknown")
     if loaded.folder is not None:
-        path = loaded.folder / "explanation.json"
-        path.write_text(json.dumps(automatic.to_dict(), indent=2), encoding="utf-8")
-    return PostMortem(loaded, explanation, replayed, ranking, automatic, summary, simulation, author)
+        _save_explanation(loaded.folder, automatic)
+    return PostMortem(loaded, explanation, replayed, ranking, automatic, summary, simulation)
+
+
+def _save_explanation(folder: Path, explanation: Explanation) -> None:
+    """Write the scores beside the recording. An edited file or a read-only folder does not stop the diagnosis."""
+    files = {"explanation.json": json.dumps(explanation.to_dict(), indent=2)}
+    try:
+        written = write_folder(folder, files, prune=False, vouched=files, hint="move it away")
+    except InputError as error:
+        _LOG.warning("The scores were not saved: %s", error)
+    else:
+        written.log_backups(folder)

@@ -3,30 +3,35 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+import math
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.folders import recover_folder, stage_folder
+from meshlab.base.formats import check_document
+from meshlab.base.masking.text import mask_text
+from meshlab.base.parsing import read_json, read_text
+from meshlab.base.version import __version__
+from meshlab.incident.collect.files.store import LOGS_FOLDER
 from meshlab.incident.collect.observe.samples import WatchSamples
 from meshlab.incident.detect.interface import IncidentFinding
-from meshlab.incident.detect.table import sort_findings
+from meshlab.incident.store.folder import NOTES_FILE, commit_analysis
+from meshlab.incident.store.folder import TOPOLOGY_FILE as TOPOLOGY_FILE
 from meshlab.incident.store.rows import EvidenceRow, read_rows, write_rows
 from meshlab.incident.store.topology import is_derived
 from meshlab.model import InputError, Timeline, Topology
-from meshlab.model.formats import check_document
-from meshlab.model.parsing import read_json, read_text
-from meshlab.model.spec import dump, load
+from meshlab.model.spec import dump, load_stored
 from meshlab.model.spec.talos_options import without_patches
 
 FORMAT = "meshlab-incident-1"
 FINDINGS_FILE = "findings.json"
 SAMPLES_FILE = "samples.jsonl"
 TIMELINE_FILE = "timeline.json"
-TOPOLOGY_FILE = "topology.yaml"
-NOTES_FILE = "notes.md"
 ROWS_FILE = "rows.jsonl"
 HEADER_FILE = "incident.json"
+INTERRUPTED_NOTE = "logs and events: the recording was cut short before they were collected"
 _OMITTED_URL = "https://omitted.invalid/archive.tgz"
 
 _FOLDER_HINT = "is this an incident's folder? `meshlab observe` writes one"
@@ -40,8 +45,9 @@ class Incident:
     one. `not_collected` lists missing evidence with the reason.
 
     `about` is metadata. Its keys include ``asked`` (the analysis options), ``gathered`` (true if there are only
-    logs), ``watch`` (the samples file), ``read`` (file sizes at the last analysis of a recording) and
-    ``profile`` (``"live"``, or ``"embedded"`` for the emulated cluster).
+    logs), ``watch`` (the samples file), ``read`` (file sizes at the last analysis of a recording),
+    ``masked_by`` (the release that masked the evidence) and ``profile`` (``"live"``, or ``"embedded"`` for the
+    emulated cluster).
     """
 
     name: str
@@ -78,7 +84,7 @@ class Incident:
         return bool(self.samples) and location.rpartition(":")[0] == self.samples
 
     def save(self, folder: Path) -> Incident:
-        """Write the incident and return a copy with `folder` set. Samples and logs are not modified."""
+        """Write the incident, without samples and logs, to a scratch folder. Return a copy with `folder` set."""
         folder.mkdir(parents=True, exist_ok=True)
         header = {
             "format": FORMAT,
@@ -86,15 +92,18 @@ class Incident:
             "not_collected": list(self.not_collected),
             "about": dict(self.about),
         }
-        write_atomically(folder / TIMELINE_FILE, self.timeline.to_json())
-        write_atomically(folder / TOPOLOGY_FILE, _dump_shareable(self.topology))
-        write_atomically(folder / NOTES_FILE, self.notes)
+        texts = {
+            TIMELINE_FILE: self.timeline.to_json(),
+            TOPOLOGY_FILE: _dump_shareable(self.topology),
+            NOTES_FILE: self.notes,
+            FINDINGS_FILE: json.dumps(
+                {"findings": [finding.to_dict() for finding in self.findings]}, indent=2
+            ),
+            HEADER_FILE: json.dumps(header, indent=2),
+        }
+        for name, text in texts.items():
+            (folder / name).write_text(text, encoding="utf-8")
         write_rows(self.rows, folder / ROWS_FILE)
-        write_atomically(
-            folder / FINDINGS_FILE,
-            json.dumps({"findings": [finding.to_dict() for finding in self.findings]}, indent=2),
-        )
-        write_atomically(folder / HEADER_FILE, json.dumps(header, indent=2))
         return replace(self, folder=folder)
 
     @classmethod
@@ -131,10 +140,10 @@ class Incident:
             ) from error
         return cls(
             str(header.get("name", folder.name)),
-            load(folder / TOPOLOGY_FILE),
+            load_stored(folder / TOPOLOGY_FILE),
             timeline,
             read_rows(rows_path) if rows_path.exists() else (),
-            read_text(notes_path) if notes_path.exists() else "",
+            mask_text(read_text(notes_path)) if notes_path.exists() else "",
             folder,
             tuple(str(note) for note in missing),
             metadata,
@@ -167,10 +176,11 @@ def get_service_names(topology: Topology) -> dict[str, str]:
 
 def begin_recording(folder: Path, topology: Topology, name: str, about: Mapping[str, Any]) -> None:
     """Write the topology and header before recording, so that an interrupted recording is still readable."""
-    folder.mkdir(parents=True, exist_ok=True)
-    write_atomically(folder / TOPOLOGY_FILE, _dump_shareable(topology))
     header = {"format": FORMAT, "name": name, "unfinished": True, "about": dict(about)}
-    write_atomically(folder / HEADER_FILE, json.dumps(header, indent=2))
+    with stage_folder(folder) as stage:
+        stage.write(TOPOLOGY_FILE, _dump_shareable(topology))
+        stage.write(HEADER_FILE, json.dumps(header, indent=2))
+        commit_analysis(stage)
 
 
 def read_incident_header(folder: Path) -> dict[str, Any]:
@@ -181,6 +191,7 @@ def read_incident_header(folder: Path) -> dict[str, Any]:
     InputError
         The file is missing or invalid.
     """
+    recover_folder(folder)
     if not (folder / HEADER_FILE).exists() and (folder / SAMPLES_FILE).exists():
         raise InputError.single(
             folder,
@@ -192,6 +203,94 @@ def read_incident_header(folder: Path) -> dict[str, Any]:
     return header
 
 
+@dataclass(frozen=True)
+class StoredSettings:
+    """The settings that describe the stored evidence, and so still apply when more is added."""
+
+    name: str = ""
+    topology: Topology | None = None
+    aliases: Mapping[str, str] = field(default_factory=dict)
+    zone: str = ""
+    year: int | None = None
+    profile: str | None = None
+
+
+def read_stored_settings(folder: Path) -> StoredSettings:
+    """Return the settings of the incident in a folder, if it has one."""
+    if not (folder / HEADER_FILE).exists():
+        return StoredSettings()
+    header = read_incident_header(folder)
+    metadata = get_metadata(header)
+    options = metadata.get("asked", {})
+    has_spec = options.get("designed") and (folder / TOPOLOGY_FILE).exists()
+    return StoredSettings(
+        str(header.get("name", "")),
+        load_stored(folder / TOPOLOGY_FILE) if has_spec else None,
+        aliases=options.get("map") or {},
+        zone=options.get("zone", ""),
+        year=options.get("year"),
+        profile=metadata.get("profile"),
+    )
+
+
+def find_recorded_topology(inputs: Iterable[Path]) -> Topology | None:
+    """Return the spec of the first recording among some inputs."""
+    recording = _find_recording(inputs)
+    return None if recording is None else load_stored(recording / TOPOLOGY_FILE)
+
+
+def find_recorded_profile(inputs: Iterable[Path]) -> str | None:
+    """Return whether the first recording among some inputs is of a ``"live"`` or an ``"embedded"`` cluster."""
+    recording = _find_recording(inputs)
+    if recording is None or not (recording / HEADER_FILE).exists():
+        return None
+    return get_metadata(read_incident_header(recording)).get("profile")
+
+
+def _find_recording(inputs: Iterable[Path]) -> Path | None:
+    return next(
+        (path for path in inputs if (path / SAMPLES_FILE).is_file() and (path / TOPOLOGY_FILE).is_file()),
+        None,
+    )
+
+
+def get_metadata(header: Mapping[str, Any]) -> dict[str, Any]:
+    """Return `Incident.about` from a header that may be damaged."""
+    return header["about"] if isinstance(header.get("about"), dict) else {}
+
+
+def mark_as_masked(about: Mapping[str, Any]) -> dict[str, Any]:
+    """Return `Incident.about` for evidence that this release has masked."""
+    return {**about, "masked_by": __version__}
+
+
+def is_masked_by_this_release(folder: Path) -> bool:
+    """Return whether a folder's evidence needs no new masking. An earlier release may have masked less."""
+    if not (folder / HEADER_FILE).exists():
+        return False
+    return get_metadata(read_incident_header(folder)).get("masked_by") == __version__
+
+
+def get_requested_period(incident: Incident) -> tuple[float, float]:
+    """Return the period that the analysis of an incident was limited to, in Unix seconds."""
+    since, until = incident.about.get("asked", {}).get("within") or (None, None)
+    return -math.inf if since is None else since, math.inf if until is None else until
+
+
+def get_applied_zones(about: Mapping[str, Any]) -> dict[str, str]:
+    """Return the zones of files with which an incident's evidence was read."""
+    return dict(about.get("asked", {}).get("file_zones", {}))
+
+
+def read_file_sizes(folder: Path) -> dict[str, int]:
+    """Return the size in bytes of each file of a recording, by relative path."""
+    files = [
+        folder / SAMPLES_FILE,
+        *sorted(path for path in (folder / LOGS_FOLDER).rglob("*") if path.is_file()),
+    ]
+    return {path.relative_to(folder).as_posix(): path.stat().st_size for path in files}
+
+
 def analyse_samples(samples: WatchSamples, topology: Topology) -> tuple[Timeline, list[IncidentFinding]]:
     """Return the timeline and the findings of a recording."""
     # These import the simulator, which the triage of logs does not need.
@@ -200,23 +299,6 @@ def analyse_samples(samples: WatchSamples, topology: Topology) -> tuple[Timeline
 
     timeline = samples_to_timeline(samples, topology)
     return timeline, list(detect_recorded_findings(timeline, topology))
-
-
-def build_incident_from_samples(
-    samples: WatchSamples, topology: Topology, name: str, *, notes: str = ""
-) -> Incident:
-    """Build an in-memory incident from the samples of a recording."""
-    timeline, findings = analyse_samples(samples, topology)
-    about = {"watch": samples.source}
-    return Incident(
-        name,
-        topology,
-        timeline,
-        (),
-        notes,
-        about=about,
-        findings=sort_findings(findings),
-    )
 
 
 def _dump_shareable(topology: Topology) -> str:
@@ -248,10 +330,3 @@ def _read_findings(path: Path) -> tuple[IncidentFinding, ...]:
 def _read_json_object(path: Path) -> dict[str, Any]:
     data = read_json(path, _FOLDER_HINT)
     return data if isinstance(data, dict) else {"items": data}
-
-
-def write_atomically(path: Path, text: str) -> None:
-    """Replace a file, so that an interrupted write leaves the old content."""
-    temporary = path.with_name(path.name + ".part")
-    temporary.write_text(text, encoding="utf-8")
-    temporary.replace(path)

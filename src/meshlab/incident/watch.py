@@ -18,6 +18,7 @@ from meshlab.incident.collect.observe.timeline_builder import samples_to_timelin
 from meshlab.incident.collect.systems import open_live_sources
 from meshlab.incident.pipeline import analyse_recording
 from meshlab.incident.record import SAMPLES_FILE, Incident, begin_recording
+from meshlab.incident.recording_folder import lock_recording_folder, require_unused_folder
 from meshlab.live.target import Target
 from meshlab.model import State, Timeline, Topology
 from meshlab.provision.state.secret_store import SecretStore
@@ -73,7 +74,10 @@ def watch(
     ------
     CheckFailed
         There are no credentials, because the cluster was not provisioned from this host.
+    InputError
+        The folder already has an incident. An interrupted recording is moved to a subfolder instead.
     """
+    require_unused_folder(folder)
     secret_store = SecretStore.for_workspace(Workspace.locate(target, topology.name))
     about = {"target": target.name, "profile": "live" if target.real else "embedded"}
     with (
@@ -130,7 +134,36 @@ def record_cluster(
     extra_sources
         The sources of the AWS and Omni audit logs and of meshlab's journal.
     """
-    begin_recording(folder, connections.topology, name or folder.name, dict(about or {}))
+    with lock_recording_folder(folder):
+        begin_recording(folder, connections.topology, name or folder.name, dict(about or {}))
+        observer, baseline_note = _take_samples(
+            connections,
+            folder / SAMPLES_FILE,
+            seconds,
+            interval_s=interval_s,
+            until=until,
+            baseline_s=baseline_s,
+            progress=progress,
+        )
+        missing = _collect_logs(connections, observer, folder / LOGS_FOLDER, extra_sources) if gather else ()
+        not_collected = (*connections.notes, *missing)
+        notes = " ".join(filter(None, (notes, baseline_note)))
+        return analyse_recording(
+            folder, connections.topology, name, notes=notes, not_collected=not_collected, about=about
+        )
+
+
+def _take_samples(
+    connections: ObserverConnections,
+    path: Path,
+    seconds: float,
+    *,
+    interval_s: float,
+    until: Callable[[Timeline], bool] | None,
+    baseline_s: float,
+    progress: Progress | None,
+) -> tuple[Observer, str]:
+    """Probe the cluster. Return the finished observer, and a note if the baseline never became healthy."""
     probes = connections.build_probes()
     deadline = time.monotonic() + BASELINE_TIMEOUT_S
     baseline_note = ""
@@ -147,7 +180,7 @@ def record_cluster(
     while True:
         observer = Observer(
             probes,
-            folder / SAMPLES_FILE,
+            path,
             interval_s=interval_s,
             topology=connections.topology.name,
             through_omni=connections.through_omni,
@@ -155,27 +188,26 @@ def record_cluster(
         with suppress(_UnhealthyBaselineError):
             with observer, suppress(KeyboardInterrupt):
                 observer.watch(seconds, on_progress, _throttle_stop_condition(observer, connections, until))
-            break
-    missing: tuple[str, ...] = ()
-    if gather:
-        timeline = samples_to_timeline(observer.samples(), connections.topology)
-        end = timeline.horizon - 1e-6  # just inside the last interval
-        unreachable = frozenset(
-            machine.name
-            for machine in connections.topology.machines
-            if timeline.state_at(machine.name, end) is State.UNREACHABLE
-        )
-        sources = _build_sources(connections, (timeline.epoch or 0.0) - LOG_LOOKBACK_S, unreachable)
-        if extra_sources is not None:
-            sources = replace(
-                sources, aws=extra_sources.aws, omni=extra_sources.omni, journal=extra_sources.journal
-            )
-        missing = collect(sources, folder / LOGS_FOLDER).missing
-    not_collected = (*connections.notes, *missing)
-    notes = " ".join(filter(None, (notes, baseline_note)))
-    return analyse_recording(
-        folder, connections.topology, name, notes=notes, not_collected=not_collected, about=about
+            return observer, baseline_note
+
+
+def _collect_logs(
+    connections: ObserverConnections, observer: Observer, folder: Path, extra_sources: LiveSources | None
+) -> tuple[str, ...]:
+    """Collect the logs of the machines that were reachable at the end, and return what is missing."""
+    timeline = samples_to_timeline(observer.samples(), connections.topology)
+    end = timeline.horizon - 1e-6  # just inside the last interval
+    unreachable = frozenset(
+        machine.name
+        for machine in connections.topology.machines
+        if timeline.state_at(machine.name, end) is State.UNREACHABLE
     )
+    sources = _build_sources(connections, (timeline.epoch or 0.0) - LOG_LOOKBACK_S, unreachable)
+    if extra_sources is not None:
+        sources = replace(
+            sources, aws=extra_sources.aws, omni=extra_sources.omni, journal=extra_sources.journal
+        )
+    return collect(sources, folder).missing
 
 
 def _build_sources(

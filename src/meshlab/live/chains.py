@@ -10,8 +10,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.errors import LiveError
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.errors import LiveError
 from meshlab.model.platform.chain_service import get_max_head_age_s
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import KIND_LABELS, ROLE_LABEL

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
-from meshlab.model.errors import LiveError
+from meshlab.base.errors import LiveError
 
 MAX_FAILURES = 2
 """A busy machine or network may drop one request, so only the second failure opens the breaker."""

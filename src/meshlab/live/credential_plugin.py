@@ -11,11 +11,11 @@ import time
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.messages.call_log import log_call
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, dig
+from meshlab.importers.snapshot.health import unix_time
 from meshlab.live.kubernetes_transport import KubernetesError
 from meshlab.live.secret import Secret
-from meshlab.model.messages.call_log import log_call
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
-from meshlab.model.snapshot.health import unix_time
 
 LOGIN_TIMEOUT_S = 300.0
 """Long enough for a login in a browser."""

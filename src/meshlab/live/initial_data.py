@@ -13,12 +13,12 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote, urlsplit
 
+from meshlab.base.errors import LiveError
+from meshlab.base.parsing.coercion import dig
+from meshlab.base.units import humanize_bytes, humanize_duration
 from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.data_files import find_pod_program
-from meshlab.model.errors import LiveError
-from meshlab.model.parsing.coercion import dig
 from meshlab.model.profiles.snapshots import SnapshotSource
-from meshlab.model.units import humanize_bytes, humanize_duration
 
 if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi

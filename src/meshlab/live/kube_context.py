@@ -17,13 +17,13 @@ from urllib.parse import unquote, urlsplit
 
 import urllib3
 
+from meshlab.base.errors import InputError
+from meshlab.base.parsing import parse_yaml, read_bytes, read_text
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
 from meshlab.live.clients import without_userinfo
 from meshlab.live.credential_plugin import CredentialPlugin
 from meshlab.live.key_pair import load_key_pair
 from meshlab.live.kubernetes_transport import POOL_SIZE, KubernetesError
-from meshlab.model.errors import InputError
-from meshlab.model.parsing import parse_yaml, read_bytes, read_text
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
 
 _KUBECONFIG_HINT = (
     "pass the file that kubectl uses; `talosctl kubeconfig` or `omnictl kubeconfig` creates one"

@@ -6,12 +6,12 @@ delay of seconds before the next endpoint is tried.
 
 from __future__ import annotations
 
-import json
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote, urlencode
+from urllib.parse import quote
 
+from meshlab.base.errors import LiveError
+from meshlab.base.messages.call_log import log_call
 from meshlab.live.kubeconfig import Kubeconfig
 from meshlab.live.kubernetes_transport import (
     KubernetesError,
@@ -20,11 +20,8 @@ from meshlab.live.kubernetes_transport import (
     Objects,
     Timeouts,
     error_text,
-    parse_api_error,
 )
 from meshlab.live.secret import Secret
-from meshlab.model.errors import LiveError
-from meshlab.model.messages.call_log import log_call
 
 if TYPE_CHECKING:
     from kubernetes.client import ApiClient
@@ -34,16 +31,12 @@ __all__ = [
     "KubernetesError",
     "Timeouts",
     "connect",
-    "event_time",
     "is_ready",
 ]
 
 PAGE_SIZE = 500
 _APPLY_CONTENT_TYPE = "application/apply-patch+yaml"
 _MERGE_CONTENT_TYPE = "application/strategic-merge-patch+json"
-_RETRYABLE_STATUSES = {429, 500, 502, 503, 504}
-_MAX_WATCH_RETRIES = 5
-"""The number of consecutive retryable errors that a watch tolerates."""
 
 
 def connect(
@@ -172,12 +165,6 @@ class KubernetesApi(KubernetesTransport):
         labels, fields
             Selectors, such as ``app=vault`` and ``spec.nodeName=master-1``.
         """
-        items, _ = self._list_with_version(api_version, kind, namespace, labels, fields)
-        return items
-
-    def _list_with_version(
-        self, api_version: str, kind: str, namespace: str | None, labels: str, fields: str
-    ) -> tuple[Objects, str]:
         query = {}
         if labels:
             query["labelSelector"] = labels
@@ -186,7 +173,7 @@ class KubernetesApi(KubernetesTransport):
         items: Objects = []
         for page in self.pages(self.path(api_version, kind, namespace), query):
             items += [{"apiVersion": api_version, "kind": kind, **i} for i in page["items"]]
-        return items, str(page["metadata"]["resourceVersion"])
+        return items
 
     def pages(self, path: str, selectors: Mapping[str, str] | None = None) -> Iterator[Object]:
         """Yield the pages of a collection, with up to `PAGE_SIZE` objects each.
@@ -217,10 +204,9 @@ class KubernetesApi(KubernetesTransport):
         namespace: str | None = None,
         *,
         grace_s: int | None = None,
-        propagation: str = "Background",
     ) -> bool:
         """Delete an object and return whether it existed."""
-        options: Object = {"propagationPolicy": propagation}
+        options: Object = {"propagationPolicy": "Background"}
         if grace_s is not None:
             options["gracePeriodSeconds"] = grace_s
         try:
@@ -261,10 +247,12 @@ class KubernetesApi(KubernetesTransport):
         )
         return self.request("PUT" if exists else "POST", path, body=dict(item))
 
-    def merge(self, item: Mapping[str, Any], change: Mapping[str, Any]) -> Object:
-        """Apply a strategic merge patch to an object."""
+    def merge(self, item: Mapping[str, Any], change: Mapping[str, Any], *, subresource: str = "") -> Object:
+        """Apply a strategic merge patch to an object, or to a `subresource` such as ``status``."""
         metadata = item["metadata"]
         path = self.path(item["apiVersion"], item["kind"], metadata.get("namespace"), metadata["name"])
+        if subresource:
+            path += f"/{subresource}"
         return self.request("PATCH", path, body=dict(change), content_type=_MERGE_CONTENT_TYPE)
 
     def cordon(self, node: str, on: bool = True) -> None:
@@ -339,163 +327,7 @@ class KubernetesApi(KubernetesTransport):
         client.rest_client.pool_manager = pool
         return client
 
-    # --- watches and waits ---
-
-    def watch(
-        self,
-        api_version: str,
-        kind: str,
-        namespace: str | None = None,
-        *,
-        labels: str = "",
-        fields: str = "",
-        since: str = "",
-        deadline_s: float | None = None,
-    ) -> Iterator[tuple[str, Object]]:
-        """Yield (ADDED, MODIFIED or DELETED, object) pairs, indefinitely or for `deadline_s` seconds.
-
-        Without `since` (a resource version), existing objects are yielded first as ADDED. A dropped or stalled
-        watch is resumed, on the next server if necessary. If the resource version has expired, the objects are
-        listed again and each missed change is yielded once.
-
-        Raises
-        ------
-        KubernetesError
-            No server is reachable, or the request is rejected.
-        """
-        deadline = None if deadline_s is None else time.monotonic() + deadline_s
-        version = since
-        failures = 0
-        objects_by_uid: dict[str, Object] = {}
-        while deadline is None or time.monotonic() < deadline:
-            try:
-                if not version:
-                    items, version = self._list_with_version(api_version, kind, namespace, labels, fields)
-                    previous_objects, objects_by_uid = (
-                        objects_by_uid,
-                        {item["metadata"]["uid"]: item for item in items},
-                    )
-                    yield from _diff_objects(previous_objects, objects_by_uid)
-                for event, item in self._stream(
-                    api_version, kind, namespace, labels, fields, version, deadline
-                ):
-                    version = item["metadata"]["resourceVersion"]
-                    failures = 0
-                    if event == "BOOKMARK":
-                        continue
-                    objects_by_uid[item["metadata"]["uid"]] = item
-                    if event == "DELETED":
-                        del objects_by_uid[item["metadata"]["uid"]]
-                    yield event, item
-            except KubernetesError as error:
-                # 410 Gone: the resource version has expired, so list again.
-                if error.code == 410:
-                    version = ""
-                elif error.code not in _RETRYABLE_STATUSES or failures == _MAX_WATCH_RETRIES:
-                    raise
-                else:
-                    failures += 1
-                    time.sleep(0.25 * failures)
-
-    def _stream(
-        self,
-        api_version: str,
-        kind: str,
-        namespace: str | None,
-        labels: str,
-        fields: str,
-        version: str,
-        deadline: float | None,
-    ) -> Iterator[tuple[str, Object]]:
-        import urllib3
-
-        remaining_s = 300.0 if deadline is None else max(1.0, deadline - time.monotonic())
-        query = {
-            "watch": "1",
-            "resourceVersion": version,
-            "allowWatchBookmarks": "true",
-            "timeoutSeconds": str(int(min(300.0, remaining_s)) or 1),
-        }
-        if labels:
-            query["labelSelector"] = labels
-        if fields:
-            query["fieldSelector"] = fields
-        path = self.path(api_version, kind, namespace) + "?" + urlencode(query)
-        # The extra 2 s let the server end the watch before the read times out.
-        status, response = self._open(
-            "GET", path, None, "", min(self._timeouts.watch_silence_s, remaining_s + 2)
-        )
-        try:
-            if status >= 400:
-                raise parse_api_error(status, response.data.decode(errors="replace"))
-            partial_line = b""
-            for chunk in response.stream(65536):
-                *lines, partial_line = (partial_line + chunk).split(b"\n")
-                for line in lines:
-                    if not line.strip():
-                        continue
-                    event = json.loads(line)
-                    if event["type"] == "ERROR":
-                        raise parse_api_error(
-                            int(event["object"].get("code", 500)), json.dumps(event["object"])
-                        )
-                    yield event["type"], event["object"]
-        except urllib3.exceptions.HTTPError:
-            self.fail_over()
-        finally:
-            response.close()
-
-    def wait_for(
-        self,
-        predicate: Callable[[Objects], bool],
-        deadline_s: float,
-        *,
-        api_version: str,
-        kind: str,
-        namespace: str | None = None,
-        name: str | None = None,
-        labels: str = "",
-        description: str = "",
-        every_s: float = 0.25,
-    ) -> Objects:
-        """Poll the objects selected by name or labels until they satisfy `predicate`, and return them.
-
-        Polling continues while the API servers are unreachable.
-
-        Raises
-        ------
-        KubernetesError
-            `deadline_s` seconds have passed (reason ``Timeout``), or the request is rejected.
-        """
-        deadline = time.monotonic() + deadline_s
-        fields = f"metadata.name={name}" if name else ""
-        last_status = ""
-        while True:
-            try:
-                items = self.list(api_version, kind, namespace, labels=labels, fields=fields)
-                last_status = f"{len(items)} {kind} found"
-                if predicate(items):
-                    return items
-            except KubernetesError as error:
-                # 0: no server responded. 404: the kind may not be served yet.
-                if error.code not in _RETRYABLE_STATUSES | {0, 404}:
-                    raise
-                last_status = str(error)
-            if time.monotonic() + every_s > deadline:
-                condition_text = description or f"{kind} {name or labels or 'as wanted'}"
-                raise KubernetesError(
-                    f"timed out after {deadline_s:g} s waiting for {condition_text} ({last_status})",
-                    0,
-                    "Timeout",
-                )
-            time.sleep(every_s)
-
-    # --- events and logs ---
-
-    def events(self, namespace: str | None = None, *, about: str = "") -> Objects:
-        """Events, oldest first; ``about`` is the name of the object they concern."""
-        fields = f"involvedObject.name={about}" if about else ""
-        return sorted(self.list("v1", "Event", namespace, fields=fields), key=event_time)
+    # --- logs ---
 
     def pod_logs(
         self,
@@ -515,34 +347,6 @@ class KubernetesApi(KubernetesTransport):
         if previous:
             query["previous"] = "true"
         return self.text("GET", f"/api/v1/namespaces/{quote(namespace)}/pods/{quote(pod)}/log", query=query)
-
-
-def _diff_objects(
-    previous_objects: Mapping[str, Object], current_objects: Mapping[str, Object]
-) -> Iterator[tuple[str, Object]]:
-    """Yield the watch events between two listings keyed by UID, deletions first."""
-    for uid, item in previous_objects.items():
-        if uid not in current_objects:
-            yield "DELETED", item
-    for uid, item in current_objects.items():
-        if uid not in previous_objects:
-            yield "ADDED", item
-        elif item["metadata"]["resourceVersion"] != previous_objects[uid]["metadata"]["resourceVersion"]:
-            yield "MODIFIED", item
-
-
-def event_time(event: Mapping[str, Any]) -> str:
-    """Return when an event last occurred, using its most reliable timestamp."""
-    series = event.get("series") or {}
-    for timestamp in (
-        series.get("lastObservedTime"),
-        event.get("lastTimestamp"),
-        event.get("eventTime"),
-        event.get("firstTimestamp"),
-    ):
-        if timestamp:
-            return str(timestamp)
-    return str(event.get("metadata", {}).get("creationTimestamp", ""))
 
 
 def is_ready(item: Mapping[str, Any]) -> bool:

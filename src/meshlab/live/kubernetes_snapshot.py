@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterable
 from typing import Any
 from urllib.parse import quote
 
+from meshlab.importers.snapshot import Coverage, Outcome, Record, Snapshot, kubernetes_record
+from meshlab.importers.snapshot.config_maps import CONFIG_MAP
+from meshlab.importers.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError
-from meshlab.model.snapshot import Coverage, Outcome, Record, Snapshot, kubernetes_record
-from meshlab.model.snapshot.config_maps import CONFIG_MAP
-from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 
 SOURCE = "Kubernetes"
 ROLE_NAME = "meshlab-reader"

@@ -16,10 +16,10 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 from urllib.parse import quote, urlencode, urlsplit
 
+from meshlab.base.messages.call_log import log_call
 from meshlab.live import permission
 from meshlab.live.kubernetes import KubernetesApi
 from meshlab.live.kubernetes_transport import KubernetesError, parse_api_error
-from meshlab.model.messages.call_log import log_call
 
 _PROTOCOL = "v4.channel.k8s.io"
 _STDOUT_CHANNEL = 1

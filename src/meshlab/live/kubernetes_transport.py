@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import urlencode, urlsplit
 
+from meshlab.base.errors import LiveError
+from meshlab.base.messages.call_log import log_call
 from meshlab.live import permission
 from meshlab.live.circuit_breaker import CircuitBreaker
 from meshlab.live.kubeconfig import Kubeconfig
-from meshlab.model.errors import LiveError
-from meshlab.model.messages.call_log import log_call
 
 if TYPE_CHECKING:
     from urllib3 import BaseHTTPResponse, PoolManager
@@ -57,13 +57,11 @@ class KubernetesError(LiveError):
 class Timeouts:
     """Timeouts for Kubernetes requests, in seconds.
 
-    `connect_s` limits connecting and `answer_s` limits each read. A watch that is idle for `watch_silence_s` is
-    reopened; healthy servers send a bookmark every minute.
+    `connect_s` limits connecting and `answer_s` limits each read.
     """
 
     connect_s: float = 3.0
     answer_s: float = 10.0
-    watch_silence_s: float = 90.0
 
 
 def create_pool(host: str, tls: ssl.SSLContext, size: int, **options: Any) -> PoolManager:

@@ -8,11 +8,11 @@ from collections.abc import Callable, Iterator
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
+from meshlab.base.errors import LiveError
+from meshlab.base.messages.call_log import log_call
 from meshlab.live import permission
 from meshlab.live.key_pair import load_key_pair
 from meshlab.live.talos.config_schema.minors import MINORS, get_nearest_minor
-from meshlab.model.errors import LiveError
-from meshlab.model.messages.call_log import log_call
 
 if TYPE_CHECKING:
     from meshlab.live.talos.pki import CertificateAndKey

@@ -8,7 +8,8 @@ import secrets
 from collections.abc import Iterable
 from pathlib import Path
 
-from meshlab.model.errors import InputError
+from meshlab.base.errors import InputError
+from meshlab.base.folders.access import describe_read_only, is_read_only
 
 
 def open_private(path: str, flags: int) -> int:
@@ -46,11 +47,13 @@ def write(path: Path, text: str) -> None:
     Raises
     ------
     InputError
-        The path is not a regular file or cannot be written. It is left unchanged.
+        The path is not a regular file, is read-only or cannot be written. It is left unchanged.
     """
     if not path.is_symlink() and path.exists() and not path.is_file():
         file_type = "a directory" if path.is_dir() else "not a regular file"
         raise InputError.single(path, f"the output path is {file_type}", "specify a file path")
+    if is_read_only(path):
+        raise InputError([describe_read_only(path)])
     temporary_path = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
     try:
         # Exclusive creation does not follow a symlink.

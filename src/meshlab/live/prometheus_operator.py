@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model.errors import LiveError
-from meshlab.model.parsing.coercion import as_mappings, dig
+from meshlab.base.errors import LiveError
+from meshlab.base.parsing.coercion import as_mappings, dig
 
 if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi

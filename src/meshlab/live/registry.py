@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from typing import Any, Literal
 from urllib.parse import urlencode, urljoin, urlsplit
 
+from meshlab.base.errors import LiveError
+from meshlab.base.messages.call_log import log_call
 from meshlab.live.registry_auth import (
     DOCKER_HUB,
     REGISTRY_HOST_PATTERN,
@@ -19,8 +21,6 @@ from meshlab.live.registry_auth import (
     normalize_registry_host,
 )
 from meshlab.live.secret import Secret
-from meshlab.model.errors import LiveError
-from meshlab.model.messages.call_log import log_call
 
 _ACCEPTED_MEDIA_TYPES = (
     "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json,"

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import base64
 import re
+from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.errors import InputError
+from meshlab.base.parsing import read_json
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
-from meshlab.model.errors import InputError
-from meshlab.model.parsing import read_json
 
 DOCKER_HUB = "registry-1.docker.io"
 REGISTRY_HOST_PATTERN = r"(?:[A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9a-fA-F:]+\])(?::\d{1,5})?"
@@ -91,8 +92,8 @@ def _parse_login(entry: Any) -> RegistryLogin | None:
     return RegistryLogin(Secret(username, name="registry user"), Secret(password, name="registry password"))
 
 
-def render_auth_documents(path: str) -> Secret[str]:
-    """Return one Talos ``RegistryAuthConfig`` document per login in a file, as YAML; empty without a file."""
+def render_auth_documents(path: str, hosts: Collection[str]) -> Secret[str]:
+    """Return a Talos ``RegistryAuthConfig`` document for a file's login of each of these hosts, as YAML."""
     documents = [
         {
             "apiVersion": "v1alpha1",
@@ -102,11 +103,12 @@ def render_auth_documents(path: str) -> Secret[str]:
             "password": login.password.reveal(),
         }
         for host, login in read_logins(path).items()
+        if host in hosts
     ]
     return Secret(yaml_text.dump_all(documents) if documents else "", name="registry credentials")
 
 
-def with_registry_auth(config: Secret[str], path: str) -> Secret[str]:
-    """Return a machine config with the logins in a file appended."""
-    documents = render_auth_documents(path)
+def with_registry_auth(config: Secret[str], path: str, hosts: Collection[str]) -> Secret[str]:
+    """Return a machine config with a file's logins of these hosts appended."""
+    documents = render_auth_documents(path, hosts)
     return Secret(f"{config.reveal()}---\n{documents.reveal()}", name=config.name) if documents else config

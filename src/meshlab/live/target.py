@@ -17,13 +17,17 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from meshlab.keywords import accepts_keywords
+from meshlab.base.environment.extras import UnsupportedPlatform
+from meshlab.base.errors import InputError, LiveError, MeshlabError
+from meshlab.base.folders import replace_file
+from meshlab.base.formats import check_document, make_format_marker
+from meshlab.base.keywords import accepts_keywords
+from meshlab.base.parsing import read_json
 from meshlab.live.clients import Clients
 from meshlab.live.state_location import StateLocation
-from meshlab.model.environment.extras import UnsupportedPlatform
-from meshlab.model.errors import InputError, LiveError, MeshlabError
-from meshlab.model.formats import check_document, make_format_marker
-from meshlab.model.parsing import read_json
+
+DEFAULT_REGION = "us-east-1"
+"""The AWS region if neither the target nor the spec has one."""
 
 
 class NoTarget(MeshlabError):
@@ -212,7 +216,7 @@ class Target:
     directory
         Directory for each cluster's journal and secret store.
     region, aws_profile, aws_endpoint, omni_endpoint
-        AWS region and profile, the URL of an AWS emulator, and Omni's URL.
+        AWS region and profile, the URL of an AWS emulator, and Omni's URL. An empty region means that of the spec.
     dial_rules, timeouts
         Address translations between networks; polling intervals and timeouts in seconds.
     real
@@ -230,14 +234,14 @@ class Target:
         The user's own client objects, used instead of clients built from this target. They exist only in this
         process: they are not saved, shown or compared.
     registry_auth_file
-        A Docker ``config.json`` whose registry logins are written to every node's machine config.
+        A Docker ``config.json`` whose logins of the registries in use are written to the machine configs.
     state
         The bucket of a team's shared state, of which `directory` then holds a copy. None for local state.
     """
 
     name: str
     directory: Path
-    region: str = "us-east-1"
+    region: str = ""
     aws_endpoint: str = ""
     aws_profile: str = ""
     dial_rules: tuple[DialRule, ...] = ()
@@ -287,12 +291,12 @@ class Target:
         return cls.load(path)
 
     @classmethod
-    def live(cls, *, region: str = "us-east-1", profile: str = "") -> Target:
+    def live(cls, *, region: str = "", profile: str = "") -> Target:
         """Return a target for real infrastructure, using the AWS `profile` and untranslated addresses."""
         return cls(name="live", directory=state_root() / "live", region=region, aws_profile=profile)
 
     @classmethod
-    def named(cls, name: str, *, region: str = "us-east-1") -> Target:
+    def named(cls, name: str, *, region: str = "") -> Target:
         """Return the target for a ``--target`` value: ``embedded``, ``live`` (in `region`) or a file path."""
         if name == "embedded":
             return cls.embedded()
@@ -342,7 +346,7 @@ class Target:
             target = cls(
                 name=_parse_text(data, "name", _NAME_PATTERN),
                 directory=Path(_parse_text(data, "directory", _TEXT_PATTERN, "") or path.parent),
-                region=_parse_text(data, "region", _REGION_PATTERN, "us-east-1"),
+                region=_parse_text(data, "region", _REGION_PATTERN, ""),
                 aws_endpoint=_parse_text(data, "aws_endpoint", _URL_PATTERN, ""),
                 aws_profile=_parse_text(data, "aws_profile", _TEXT_PATTERN, ""),
                 dial_rules=tuple(_parse_dial_rule(rule) for rule in _parse_list(data, "dial_rules")),
@@ -375,15 +379,14 @@ class Target:
         if registry_auth_file := data.pop("registry_auth_file"):
             data["registry_auth_file"] = str(Path(registry_auth_file).expanduser().absolute())
         data["format"] = make_format_marker("target")
-        temporary_path = path.with_suffix(".new")
-        temporary_path.write_text(json.dumps(data, indent=2))
-        temporary_path.replace(path)
+        replace_file(path, json.dumps(data, indent=2))
 
     @classmethod
     def for_loopback(cls, directory: Path, **settings: Any) -> Target:
         """Return an embedded target with short timeouts that maps 10.0.0.0/8 to 127.0.0.0/8."""
         defaults: dict[str, Any] = {
             "name": "embedded",
+            "region": DEFAULT_REGION,
             "dial_rules": (DialRule("10.0.0.0/8", "127.0.0.0/8"),),
             "timeouts": TargetTimeouts.short(),
             "real": False,
@@ -402,7 +405,7 @@ _FORMAT_1_KEYS = frozenset(
 _MODE_PATTERN = re.compile(r"|omni|direct")
 _TEXT_PATTERN = re.compile(r"[^\0]*")
 _NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
-_REGION_PATTERN = re.compile(r"[a-z]{2,4}(?:-[a-z]+)+-\d{1,2}")
+_REGION_PATTERN = re.compile(r"|[a-z]{2,4}(?:-[a-z]+)+-\d{1,2}")
 _URL_PATTERN = re.compile(r"|https?://[^\s/?#]+[^\s]*")
 _FINGERPRINT_PATTERN = re.compile(r"[A-Za-z0-9+/]{43}=|[0-9A-Fa-f]{8}(?:-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}")
 _HOST_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9.:-]*")

@@ -6,7 +6,7 @@ import json
 from dataclasses import replace
 from pathlib import Path
 
-from meshlab.live.target import ReachRule, Target
+from meshlab.live.target import DEFAULT_REGION, ReachRule, Target
 from meshlab.model import Topology
 
 TARGET_FILE = "prod.json"
@@ -16,15 +16,20 @@ TARGET_FILE = "prod.json"
 def target_for(name: str, topology: Topology) -> Target:
     """Return the target for `name`, which is ``embedded``, ``live`` or the path of a target file.
 
-    ``live`` uses the spec's AWS region, and connects to instances at their public addresses if all have one. A
-    real target without an Omni endpoint uses the endpoint in the spec.
+    A target without a region uses the spec's, and so does a real target without an Omni endpoint. ``live`` connects
+    to instances at their public addresses if all have one.
     """
-    target = Target.named(name)
-    if name == "live" and topology.aws_region:
-        target = replace(target, region=topology.aws_region, reach=_derive_reach(topology))
+    target = with_spec_region(Target.named(name), topology)
+    if name == "live":
+        target = replace(target, reach=_derive_reach(topology))
     if target.real and topology.orchestrator is not None and not target.omni_endpoint:
         return replace(target, omni_endpoint=topology.orchestrator.endpoint)
     return target
+
+
+def with_spec_region(target: Target, topology: Topology) -> Target:
+    """Return the target with the spec's AWS region, unless it states one."""
+    return target if target.region else replace(target, region=topology.aws_region or DEFAULT_REGION)
 
 
 def format_target_file(topology: Topology) -> str:

@@ -6,8 +6,8 @@ import io
 from contextlib import suppress
 from typing import Any
 
-from meshlab.model.errors import InputError
-from meshlab.model.parsing import parse_yaml_documents, strip_positions
+from meshlab.base.errors import InputError
+from meshlab.base.parsing import parse_yaml_documents, strip_positions
 from meshlab.model.spec.plain_yaml import WIDTH, dump_portable_yaml
 
 

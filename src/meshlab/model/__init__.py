@@ -1,12 +1,13 @@
-"""The cluster model that every other package builds on, and the parsers that load it.
+"""The cluster model that every other package builds on, and the spec that describes it.
 
 Start with `components` and `topology` (a cluster's structure) and `timeline` (its history). `spec` reads and
-writes the YAML spec, `chains` describes chain replicas, `snapshot` holds the state of a running cluster, and
-`scheduling` places pods.
+writes the YAML spec, `chains` describes chain replicas, and `scheduling` places pods.
 """
 
 from __future__ import annotations
 
+from meshlab.base.distribution import Distribution, Estimate
+from meshlab.base.errors import CheckFailed, InputError, LiveError, MeshlabError, Problem
 from meshlab.model.components import (
     Component,
     Discovery,
@@ -30,8 +31,6 @@ from meshlab.model.components import (
     Workload,
     Zone,
 )
-from meshlab.model.distribution import Distribution, Estimate
-from meshlab.model.errors import CheckFailed, InputError, LiveError, MeshlabError, Problem
 from meshlab.model.states import SERVICES, State
 from meshlab.model.timeline import Event, Interval, IntervalBuilder, Series, Timeline
 from meshlab.model.topology import Topology, UnknownComponent

@@ -5,16 +5,15 @@ from __future__ import annotations
 from functools import cache
 from pathlib import Path
 
-from meshlab.model.environment.package_data import bundled_path
-from meshlab.model.errors import InputError
+from meshlab.base.environment.package_data import bundled_path
+from meshlab.base.errors import InputError
 from meshlab.model.profiles import CHAINS
 
 
 @cache
 def data_file(name: str) -> Path:
     """Return the path of a bundled data file, such as ``reference.yaml`` or ``scenarios/lose-zone.yaml``."""
-    # Up to release 0.5.0, the programs in pods/ were data files.
-    path = bundled_path(f"data/{name}") or bundled_path(f"pods/{name}")
+    path = bundled_path(f"data/{name}")
     if path is None:
         raise InputError.single(name, "no such bundled data file")
     return path

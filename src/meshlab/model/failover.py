@@ -12,12 +12,12 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.assumptions.platform_notes import list_platform_notes
 from meshlab.model.assumptions.scope import compute_scope
 from meshlab.model.components import Component, Workload
 from meshlab.model.dependencies.edges import list_dependency_notes
 from meshlab.model.health.serving import kubernetes_api
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.network.reachability import cannot_join_cluster
 from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.topology import Topology
@@ -161,7 +161,7 @@ class Failover:
 
 
 def _count_ready_pods(scheduler: Scheduler, workload: Workload) -> int:
-    from meshlab.model.scheduling.scheduler import UNBOUND
+    from meshlab.model.scheduling.compiled import UNBOUND
 
     nodes = scheduler.where[scheduler.cluster.workload_index[workload.name]]
     return sum(

@@ -8,10 +8,10 @@ from datetime import date
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model.distribution import Distribution
+from meshlab.base.distribution import Distribution
 
 if TYPE_CHECKING:
-    from meshlab.model.parsing.table import CsvTable
+    from meshlab.base.parsing.table import CsvTable
 
 ParameterValues = tuple[tuple[str, Distribution], ...]
 """Model parameters that differ from the bundled ones, by name."""
@@ -130,7 +130,7 @@ class Inputs:
     notes: tuple[str, ...] = ()
     parameters: ParameterValues = ()
     batches: tuple[Any, ...] = field(default=(), repr=False, compare=False)
-    """The series behind the measurements, as `meshlab.planning.usage.batches.UsageBatch`."""
+    """The series behind the measurements, as `meshlab.capacity.usage.batches.UsageBatch`."""
     spec_file: SpecFile | None = field(default=None, repr=False, compare=False)
     """The user's file that the design was loaded from."""
     saved_files: tuple[SpecFile, ...] = field(default=(), repr=False, compare=False)

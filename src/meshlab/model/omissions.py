@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from itertools import combinations
 from typing import Literal
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.components import Firewall, Link, Uplink
 from meshlab.model.components.settings import VXLAN_OVERHEAD_BYTES
 from meshlab.model.health.shortages import get_chain_shortages
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.network.heartbeats import (
     NODE_LEASE,
     describe_link,

@@ -11,10 +11,10 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.components import Kms, Registry, Workload
 from meshlab.model.failover import initial_placement
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.model.parsing.image_names import is_always_pulled
+from meshlab.model.image_names import is_always_pulled
 from meshlab.model.topology import Topology
 
 

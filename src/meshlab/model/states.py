@@ -55,6 +55,19 @@ SERVICES = ("etcd", "kubernetes-api", *PROFILES, "mesh", "management")
 """The service names of the reference cluster; `Topology.service_names` gives those of any other."""
 
 
+DEGRADED_SHARE = 0.01
+"""A service is degraded while at least this share of its requests fails."""
+DOWN_SHARE = 0.95
+"""A service is down while at least this share of its requests fails."""
+
+
+def classify_failed_share(share: float) -> State:
+    """Return the state that users see while a share of their requests fails."""
+    if share >= DOWN_SHARE:
+        return State.DOWN
+    return State.DEGRADED if share >= DEGRADED_SHARE else State.UP
+
+
 def pick_worse_state(a: State, b: State) -> State:
     """Return the more severe of two states."""
     return a if a.severity >= b.severity else b

@@ -12,6 +12,7 @@ from difflib import get_close_matches
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.errors import MeshlabError
 from meshlab.model.components import (
     Application,
     Component,
@@ -38,8 +39,8 @@ from meshlab.model.components import (
     Workload,
     Zone,
 )
+from meshlab.model.components.services import Backups
 from meshlab.model.components.settings import AcceptedRisk, DemandStep, Monitoring, UserGroup
-from meshlab.model.errors import MeshlabError
 from meshlab.model.inputs import Inputs
 from meshlab.model.platform.chain_data import find_files_folder
 from meshlab.model.platform.platform import Platform
@@ -118,6 +119,7 @@ class Topology:
     demand: tuple[DemandStep, ...] = ()
     accepted_risks: tuple[AcceptedRisk, ...] = field(default=(), kw_only=True)
     monitoring: Monitoring | None = field(default=None, kw_only=True)
+    backups: Backups | None = field(default=None, kw_only=True)
     users: tuple[UserGroup, ...] = field(default=(), kw_only=True)
     candidates: tuple[Component, ...] = field(default=(), kw_only=True)
     _by_name: dict[str, Component] = field(init=False, repr=False, compare=False, default_factory=dict)
@@ -350,6 +352,8 @@ class Topology:
         return self.platform.list_webhook_servers(workload)
 
     def _get_typed[C: Component](self, name: str, cls: type[C]) -> C:
+        if isinstance(name, str) and isinstance(found := self._by_name.get(name), cls):
+            return found
         if name not in self:
             raise UnknownComponent(name, (candidate.name for candidate in self.get_components(cls)))
         component = self[name]
@@ -441,6 +445,10 @@ class Topology:
             remaining_components.append(component)
         drawn_edges = tuple(edge for edge in self.drawn if not {edge.source, edge.target} & removed_names)
         return replace(self, components=tuple(remaining_components), candidates=(), drawn=drawn_edges)
+
+    def keep_versions(self, running: Versions) -> Topology:
+        """Return a copy with the `running` versions of Talos and Kubernetes, where the spec states none."""
+        return replace(self, versions=self.versions.keep(running)) if self.versions.unstated else self
 
     def with_component(self, component: Component) -> Topology:
         """Return a copy with the component added, replacing any of the same name."""

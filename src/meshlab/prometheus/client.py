@@ -11,9 +11,9 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, quote_plus, unquote, urlencode, urlsplit
 
-from meshlab.model.errors import InputError
-from meshlab.model.masking.vocabulary import CREDENTIAL_WORD_PATTERN
-from meshlab.model.parsing import JSON_LIMITS, make_limit_error, parse_json
+from meshlab.base.errors import InputError
+from meshlab.base.masking.vocabulary import CREDENTIAL_WORD_PATTERN
+from meshlab.base.parsing import JSON_LIMITS, make_limit_error, parse_json
 from meshlab.prometheus.selector import parse_selector, restrict, selector_text
 from meshlab.prometheus.services import ServiceAddress
 from meshlab.prometheus.transport import PrometheusError, Transport, direct_get

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
-from meshlab.model.errors import InputError
+from meshlab.base.errors import InputError
 from meshlab.prometheus.selector import LabelMatcher
 
 CLUSTER_LABELS = (

@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from meshlab.model.errors import InputError
+from meshlab.base.errors import InputError
 
 _MATCHER_PATTERN = re.compile(
     r"""\s* (?P<label>[A-Za-z_]\w*) \s* (?P<operator>=~|!~|!=|=) \s*

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
-from meshlab.model.parsing.coercion import as_mapping, as_mappings
+from meshlab.base.parsing.coercion import as_mapping, as_mappings
 
 _SERVICE_ADDRESS_PATTERN = re.compile(
     r"(?P<namespace>[a-z0-9-]+)/(?:(?P<scheme>https?):)?(?P<name>[a-z0-9-]+):(?P<port>[a-z0-9-]+)"

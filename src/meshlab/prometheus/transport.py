@@ -13,9 +13,9 @@ from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import BaseHandler, HTTPRedirectHandler, HTTPSHandler, Request, build_opener
 
-from meshlab.model.errors import LiveError
-from meshlab.model.messages.call_log import log_call
-from meshlab.model.parsing import JSON_LIMITS
+from meshlab.base.errors import LiveError
+from meshlab.base.messages.call_log import log_call
+from meshlab.base.parsing import JSON_LIMITS
 
 Transport = Callable[[str, Mapping[str, str], float], tuple[int, bytes]]
 """Takes a URL or path, headers and a timeout in seconds; returns status and body, or raises `OSError`."""

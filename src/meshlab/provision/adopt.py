@@ -37,10 +37,10 @@ from meshlab.provision.systems.talos.cluster_operations import (
 
 if TYPE_CHECKING:
     from meshlab.importers.partial_spec import PartialComponent, PartialSpec
+    from meshlab.importers.snapshot import Snapshot
     from meshlab.live.talos.client import TalosClient
     from meshlab.live.talos.secrets_bundle import SecretsBundle
     from meshlab.live.talos.talosconfig import Talosconfig
-    from meshlab.model.snapshot import Snapshot
 
 CHECK_DURATION = StepDuration(1.0, 0.5, 0.5)
 ADOPTED = "adopted"
@@ -183,9 +183,9 @@ def _extract_secrets(configurations: Iterable[Secret[str]]) -> SecretsBundle:
 
 def _read_workloads(kubeconfig: Secret[str], router: AccessRouter, control_plane: Sequence[str]) -> Snapshot:
     """Read the objects that affect capacity. Raises `LiveError` if no API server responds."""
+    from meshlab.importers.snapshot.kinds import WORKLOAD_KINDS
     from meshlab.live.kubernetes import connect
     from meshlab.live.kubernetes_snapshot import read_kubernetes
-    from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
 
     with connect(kubeconfig, dial=router.dial, endpoints=router.api_servers(control_plane)) as api:
         api.text("GET", "/version")  # one timeout instead of one for each kind

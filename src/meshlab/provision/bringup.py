@@ -44,17 +44,20 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.planner import build_plan
 from meshlab.provision.run.applied_spec import find_spec_edits
 from meshlab.provision.run.billing import DESTROY_POLICY_HINT
+from meshlab.provision.run.kept_versions import with_running_versions
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.aws.attribution import describe_last_change
 from meshlab.provision.systems.aws.reachability import require_reachable_machines
 from meshlab.provision.systems.aws.steps import add_aws_removal_steps, add_leftover_check
 from meshlab.provision.systems.aws.unsupported import require_supported_design
+from meshlab.provision.systems.backups import add_backup_steps
 from meshlab.provision.systems.chains.deployed import load_deployed, set_exported
 from meshlab.provision.systems.chains.disruptions import EraseVolumes, ScaleReplica
 from meshlab.provision.systems.chains.running import DeployedChains
 from meshlab.provision.systems.chains.volumes import require_room_to_grow
 from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.flannel import add_flannel_step
 from meshlab.provision.systems.kubernetes.unknown_nodes import find_unknown_nodes
 from meshlab.provision.systems.monitoring import add_monitoring_steps
 from meshlab.provision.systems.omni.steps import describe_omni_leftovers, load_config_layout
@@ -108,14 +111,11 @@ def plan_bringup(
     target: Target,
     mode: Mode | None = None,
     *,
-    revoke_root: bool = False,
     fresh: bool = False,
     compare_live: bool = True,
-    for_export: bool = False,
     exported: DeployedChains | None = None,
     report_only: bool = False,
     drain: bool | None = None,
-    omni_rollout: bool = False,
     read_layout: bool = False,
     created_with: str = "",
 ) -> Plan:
@@ -127,22 +127,17 @@ def plan_bringup(
     ----------
     mode
         Who configures the machines: Omni (``omni``) or meshlab (``direct``). With None, `ObservedState` decides.
-    revoke_root
-        Whether Vault's root token is revoked at the end.
     fresh
         Build a new plan even if a matching run is unfinished.
     compare_live
         Whether to compare with the live systems. If false, the plan is an offline preview without actions.
-    for_export
-        The plan is only written to files. An Omni template has no addresses, so assumed ones are accepted.
     exported
-        The chains of the export that this plan replaces. Their Services keep their names and selectors.
+        For the plan of an export, the chains of the one that it replaces. Their Services keep their names and
+        selectors. An Omni template has no addresses, so assumed ones are accepted.
     report_only
         The plan will not be run, so locked or unowned resources are not an error.
     drain
         Whether to drain a node before a config change reboots it. By default, if Kubernetes is bound.
-    omni_rollout
-        Let Omni roll out config changes itself, without drains or a test on one machine first.
     read_layout
         Ask Omni for the config layout that patches must have, even in a preview. Otherwise a preview asks only about
         a cluster that this state has created, and an export is for a new cluster.
@@ -151,6 +146,7 @@ def plan_bringup(
     """
     created_by_meshlab = not is_adopted(topology, target)
     is_for_run = compare_live and not report_only
+    for_export = exported is not None
     dropped_workers: tuple[str, ...] = ()
 
     def add_steps(
@@ -163,7 +159,6 @@ def plan_bringup(
             return add_adopted_cluster_steps(builder)
         if is_for_run:
             _require_supported_mode(builder)
-        builder.revoke_root = revoke_root
         has_own_cluster = KUBECONFIG in observed.context.secret_store
         if not has_own_cluster and workloads.list_deployed_steps(topology, target):
             raise CannotPlan(
@@ -175,8 +170,8 @@ def plan_bringup(
         if builder.mode == "direct" or not without_omni:
             _require_explicit_addresses(builder)
         require_supported_design(builder)
-        if for_export:
-            set_exported(builder, exported or DeployedChains())
+        if exported is not None:
+            set_exported(builder, exported)
         if compare_live:
             load_deployed(builder, observed.context)
         if is_for_run:
@@ -196,6 +191,9 @@ def plan_bringup(
             add_rollout(builder, observed, rollout, drain)
             add_resize_turns(builder, observed, resize, drain)
             add_vault_rollout(builder, observed.context, report_only=report_only)
+            if "kubernetes/nodes" in builder.completed_steps:
+                add_flannel_step(builder, observed.context)
+        add_backup_steps(builder, observed.context if compare_live else None)
         add_monitoring_steps(builder, observed.context if compare_live else None)
         verify.SYSTEM.bring_up(builder)
         builder.steps = order_free_steps_first(builder, builder.completed_steps)
@@ -218,7 +216,7 @@ def plan_bringup(
         _require_same_networks(plan, topology, target)
     # Only the comparison shows which running machines get a new config or type, and so must take turns.
     if not report_only:
-        rollout, resize = find_rollout(plan, omni_rollout=omni_rollout), find_resize(plan)
+        rollout, resize = find_rollout(plan), find_resize(plan)
         if rollout or resize:
             plan = mark_recovery_steps(build(rollout, resize))
     if created_by_meshlab and plan.mode == "direct":
@@ -285,6 +283,7 @@ def doctor(topology: Topology, target: Target, mode: Mode | None = None) -> Chec
         raise CannotPlan(
             f"meshlab did not create {topology.name}, so there is no bring-up to check: use status or drift"
         )
+    topology = with_running_versions(topology, target)
     with observe_cluster(topology, target) as observed:
         builder = PlanBuilder(topology, target, mode=observed.resolve_mode(mode))
         context = observed.context

@@ -16,6 +16,7 @@ from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 
+from meshlab.base.single_flight import SingleFlightCache
 from meshlab.live.clients import describe_unbound
 from meshlab.provision.plan.plan import BOOTSTRAP_STEPS, Action, Plan
 from meshlab.provision.plan.step import Step
@@ -38,7 +39,6 @@ from meshlab.provision.systems.outcome import (
 )
 from meshlab.provision.systems.vault.keys import TokenRejected
 from meshlab.provision.systems.verify import VERIFY_STEP_ID
-from meshlab.single_flight import SingleFlightCache
 
 _OMNI_KUBECONFIG = "omni/kubeconfig"
 VAULT_TOKEN = "a token that Vault accepts"

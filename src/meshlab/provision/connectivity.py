@@ -11,6 +11,7 @@ import socket
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.live.talos.patch import parse_documents
 from meshlab.model import Firewall, FirewallRule, Machine, Topology
 from meshlab.model.components.settings import FLANNEL_SOURCE_PORTS_FLAG
@@ -29,7 +30,6 @@ from meshlab.model.firewall.rules import (
     uses_host_network,
 )
 from meshlab.model.firewall.talos import read_allowed_traffic
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.network.ranges import is_internet, subtract_networks
 from meshlab.model.network.reachability import API_PORT, find_closed_port, find_pairs, lacks_route
 from meshlab.model.platform.chain_service import list_apis
@@ -39,6 +39,8 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems import ingress
 from meshlab.provision.systems.talos.patches.references import has_patch_texts, iter_nodes, read_patch_texts
+from meshlab.review.interface import Finding
+from meshlab.review.network import check_pod_mtu
 from meshlab.review.node_ports import find_blocked_pairs, iter_node_services
 
 _TALOS_API_PORT = TALOS_API_PORTS[0]
@@ -73,6 +75,17 @@ def require_usable_pod_mtu(topology: Topology) -> None:
         raise CannotPlan(
             f"`networks.pod-mtu` is {networks.pod_mtu} bytes: set at least {minimum}, or remove it for the default"
         )
+
+
+def find_oversized_pod_mtu(topology: Topology) -> Finding | None:
+    """Return the finding that stops a new cluster whose pods' packets exceed the tunnel, unless it is accepted."""
+    accepted = {risk.rule for risk in topology.accepted_risks}
+    for finding in check_pod_mtu(topology):
+        if finding.severity != "info" and finding.rule not in accepted:
+            return replace(
+                finding, fix=f"{finding.fix} Or list `{finding.rule}` under `accepted-risks`, with a reason"
+            )
+    return None
 
 
 def _read_firewalls(steps: Iterable[Step]) -> dict[str, list[FirewallRule] | None]:

@@ -16,9 +16,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.failover import failover_assumptions, initial_placement
 from meshlab.model.health.serving import HealthyCluster, list_dependency_edges
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.platform.budgets import find_budget
 from meshlab.provision.systems.kubernetes.readiness import WorkloadsRecovered
 from meshlab.provision.systems.talos.rebooting import RebootMachine, UpgradeTalos

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from operator import attrgetter
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model import Machine, Topology
 from meshlab.model.chains.replicas import ChainReplica, list_replicas
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.provision.systems.aws.volume import DEFAULT_ROOT_DISK
 
 ADDRESS_RANGES = ("networks.pods", "networks.services")

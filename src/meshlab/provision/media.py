@@ -7,15 +7,17 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from meshlab.live import private_file, yaml_text
+from meshlab.base.folders import add_files
+from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
-from meshlab.model import InputError, LiveError, Topology
+from meshlab.model import LiveError, Topology
 from meshlab.model.spec.talos_options import list_cluster_extensions
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import build_plan
+from meshlab.provision.run.kept_versions import with_running_versions
 from meshlab.provision.state.connections import JOIN_TOKEN
 from meshlab.provision.systems.omni.joining import find_stored_token, is_valid
 from meshlab.provision.systems.omni.steps import add_join_token_steps
@@ -34,7 +36,7 @@ class BootMedia:
         return (
             f"wrote {', '.join(map(str, self.files))}\n"
             f"Build a Talos {self.talos} image from schematic.yaml with Omni's Image Factory, and boot each bare-metal"
-            " machine from it. Arguments added at the boot menu or by PXE are lost at installation.\n"
+            " machine from it. Before Omni 1.13, arguments added at the boot menu or by PXE are lost at installation.\n"
             f"The join token expires at {self.expires:%Y-%m-%d %H:%M} UTC. A bring-up extends it if necessary, and"
             " revokes it once all machines are installed."
         )
@@ -52,13 +54,22 @@ def plan_media(topology: Topology, target: Target) -> Plan:
         raise CannotPlan(f"{topology.name} is configured directly: boot a standard Talos image") from None
 
 
-def write_media(topology: Topology, target: Target, folder: Path, run: Callable[[Plan], object]) -> BootMedia:
+def write_media(
+    topology: Topology,
+    target: Target,
+    folder: Path,
+    run: Callable[[Plan], object],
+    *,
+    overwrite: bool = False,
+) -> BootMedia:
     """Write the Image Factory schematic and its kernel arguments, with file mode 0600.
 
     Parameters
     ----------
     run
         Approves and runs a plan. Called only if the cluster has no valid join token.
+    overwrite
+        Replace files that the user wrote or edited, and keep backups.
 
     Raises
     ------
@@ -67,6 +78,7 @@ def write_media(topology: Topology, target: Target, folder: Path, run: Callable[
     LiveError
         Omni is unreachable or refuses a call.
     """
+    topology = with_running_versions(topology, target)
     join_settings = _read_join_arguments(topology, target)
     if join_settings is None:
         run(plan_media(topology, target))
@@ -78,19 +90,9 @@ def write_media(topology: Topology, target: Target, folder: Path, run: Callable[
     extensions = list(list_cluster_extensions(topology))
     extension_settings = {"systemExtensions": {"officialExtensions": extensions}} if extensions else {}
     schematic = {"customization": {"extraKernelArgs": arguments.split(), **extension_settings}}
-    files = {
-        folder / "kernel-arguments": arguments + "\n",
-        folder / "schematic.yaml": yaml_text.dump(schematic),
-    }
-    try:
-        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        for path, text in files.items():
-            private_file.write(path, text)
-    except OSError as error:
-        raise InputError.single(
-            folder, f"cannot write: {error.strerror}", "choose another directory"
-        ) from None
-    return BootMedia(tuple(files), topology.versions.talos, expires)
+    files = {"kernel-arguments": arguments + "\n", "schematic.yaml": yaml_text.dump(schematic)}
+    paths = add_files(folder, files, overwrite=overwrite, private=True)
+    return BootMedia(tuple(paths), topology.versions.talos, expires)
 
 
 def _read_join_arguments(topology: Topology, target: Target) -> tuple[Secret[str], datetime] | None:

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model import Topology
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.provision.systems.talos.cluster_operations import WaitForMesh
 from meshlab.review.tested_versions import list_untested
 
@@ -63,15 +63,21 @@ def format_destroy_notices(plan: Plan, skipped_machines: Sequence[str]) -> list[
 
 def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
     """Return the notices to show before approval: a bring-up's omissions, or the effect of maintenance on pods."""
-    from meshlab.provision.systems.chains.fork_notices import describe_missed_forks
+    from meshlab.provision.systems.chains.fork_notices import describe_missed_forks, describe_missing_images
+    from meshlab.provision.systems.kubernetes.images import describe_withdrawn_logins
+    from meshlab.provision.systems.kubernetes.network_policies import describe_new_policies
     from meshlab.provision.unapplied import describe_unused_replica_names
 
+    missing_images = describe_missing_images(topology) if plan.purpose == "bring-up" else ()
     return [
         *map(str, plan.unchecked),
         *(untested.message for untested in list_untested(topology) if untested.is_newer),
+        *(f"error: {text}" for text in missing_images),
         *describe_missed_forks(plan, topology),
         *_describe_expired_facts(plan, topology),
         *_format_plan_notices(plan, topology),
+        *describe_new_policies(plan),
+        *describe_withdrawn_logins(plan),
         *describe_unused_replica_names(plan, topology),
     ]
 
@@ -172,7 +178,9 @@ def _describe_ec2_omissions(topology: Topology) -> list[str]:
 
 
 def _describe_mode_omissions(plan: Plan, topology: Topology) -> list[str]:
-    """Say where the plan's mode (Omni or direct) disagrees with the spec, and whether etcd has backups."""
+    """Say where the plan's mode (Omni or direct) disagrees with the spec, and what has no backups."""
+    from meshlab.provision.systems.backups import describe_missing_backups
+
     lines = []
     orchestrator = topology.orchestrator
     if orchestrator is None and plan.mode == "omni" and not plan.actions:
@@ -181,18 +189,11 @@ def _describe_mode_omissions(plan: Plan, topology: Topology) -> list[str]:
             " --mode direct"
         )
     if orchestrator is not None and plan.mode == "direct":
-        omissions = ", without disk encryption" if orchestrator.disk_encryption else ""
         remark = " (after `emulate up --omni`)" if plan.target == "embedded" else ""
         lines.append(
-            f"machines are configured directly{omissions}; use --mode omni{remark} to go through {orchestrator.name}"
+            f"machines are configured directly; use --mode omni{remark} to go through {orchestrator.name}"
         )
-    if plan.mode == "direct":
-        lines.append(
-            "this plan schedules no etcd backups: run `meshlab apply SPEC --snapshot etcd` regularly"
-        )
-    elif not (orchestrator and orchestrator.backup_every):
-        lines.append("etcd will have no backups, so Omni cannot restore it: set `orchestrator.backup-every`")
-    return lines
+    return [*lines, *describe_missing_backups(topology, plan.mode)]
 
 
 def _describe_config_omissions(plan: Plan, topology: Topology, documents: Sequence[Document]) -> list[str]:
@@ -246,10 +247,6 @@ def _describe_workload_omissions(topology: Topology, *, sets_firewalls: bool) ->
             lines.append(
                 f"{vault.name} writes its audit log only to stdout; set `audit-storage` to add a volume"
             )
-        if not vault.snapshot_storage:
-            lines.append(
-                f"{vault.name} has no automatic snapshots; set `snapshot-storage` and `snapshot-every`"
-            )
     if topology.workloads and not topology.versions.enforces_network_policies:
         lines.append(f"no NetworkPolicies are created: {topology.versions.network_policy_warning}")
     lines += describe_exposure(topology, sets_firewalls=sets_firewalls)
@@ -259,6 +256,7 @@ def _describe_workload_omissions(topology: Topology, *, sets_firewalls: bool) ->
 
 def _format_workload_notices(plan: Plan, topology: Topology) -> list[str]:
     from meshlab.provision.protection.summary import format_protection_notices
+    from meshlab.provision.systems.backups import describe_missing_backups
     from meshlab.provision.systems.chains.resync import describe_first_syncs, describe_resyncs
     from meshlab.provision.systems.monitoring import describe_unapplied_monitors
     from meshlab.provision.unapplied import describe_unapplied_settings
@@ -275,15 +273,15 @@ def _format_workload_notices(plan: Plan, topology: Topology) -> list[str]:
     uses_shamir = any(step.declaration.seal == "shamir" for step in plan)
     return [
         *(
-            f"{workload.name} gets the Shamir seal, because only a full bring-up creates the key and role for `seal:"
-            " awskms`. A restarted pod stays sealed until `meshlab apply --only workloads`; set `seal: shamir` so that"
-            " reviews and simulations assume that too"
+            f"{workload.name} is previewed with the Shamir seal. On a cluster that meshlab did not create, `apply`"
+            " refuses `seal: awskms`: set `seal: shamir`"
             for workload in topology.workloads
             if workload.seal == "awskms" and uses_shamir
         ),
         *([f"these folders must exist on their workload's nodes: {', '.join(paths)}"] if paths else []),
         *format_protection_notices(plan, topology),
         *_describe_workload_omissions(topology, sets_firewalls=False),
+        *describe_missing_backups(topology, plan.mode, has_etcd=False),
         *monitors,
         *describe_unapplied_settings(Topology(topology.name, topology.workloads)),
         *describe_first_syncs(plan, topology),

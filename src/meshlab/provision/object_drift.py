@@ -2,14 +2,14 @@
 
 The objects are those of a plan's steps, and each step's own probe compares them. Four things differ from a plan:
 
-- Nothing says whether the cluster got the objects of a bring-up and its export, or those of ``--only workloads``.
-  The closer of the two counts.
+- The objects themselves show whether they are those of a bring-up and its export, or those of ``--only workloads``.
 - A probe reports only what meshlab's apply would change, and that leaves the fields of another tool. So the fields
   that this tool applied and that the spec has dropped are found in a second comparison.
 - The objects of an export must also have its safeguards, which meshlab's own objects lack.
 - No journal lists the objects of an earlier spec. They are recognized by their labels.
 
-Secrets are never requested.
+A chain's manifests depend on the objects that it already has, for example through their names and selectors. If those
+cannot be read, the manifests that depend on them are not compared. Secrets are never requested.
 """
 
 from __future__ import annotations
@@ -17,20 +17,22 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
+from meshlab.base.parsing.coercion import dig
+from meshlab.base.single_flight import SingleFlightCache
 from meshlab.live.chains import get_chain_role
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.chains.replicas import NAMESPACE as CHAINS_NAMESPACE
-from meshlab.model.parsing.coercion import dig
 from meshlab.provision.bringup import Drift, DriftEntry
 from meshlab.provision.manifests import monitoring
 from meshlab.provision.manifests.gitops import get_safeguards, is_exported
 from meshlab.provision.manifests.vault import NAMESPACE as VAULT_NAMESPACE
-from meshlab.provision.manifests.vault import Manifest
+from meshlab.provision.manifests.vault import STATEFUL_SET as VAULT_STATEFUL_SET
+from meshlab.provision.manifests.vault import Manifest, find_seal
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.step import Step
@@ -50,7 +52,6 @@ from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Found, StepFailed
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.workloads import add_object_steps, index_objects, with_shamir_seal
-from meshlab.single_flight import SingleFlightCache
 
 _NAMESPACED_KINDS = {
     "StatefulSet": "apps/v1",
@@ -64,8 +65,14 @@ _NAMESPACED_KINDS = {
 _LAST_APPLIED_ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
 _TOOL_FIELDS = ("metadata.", "spec.updateStrategy")
 """The export and GitOps controllers add these to an object."""
-_SELECTOR_FIELDS = ("spec.selector", "spec.podSelector")
-"""For a chain, these depend on the labels of the replicas that run."""
+_SELECTING_KINDS = ("Service", "PodDisruptionBudget", "NetworkPolicy", "PodMonitor")
+_MONITORING_KINDS = ("PodMonitor", "PrometheusRule")
+_DEPENDENT_KINDS = {
+    "StatefulSet": (*_NAMESPACED_KINDS, "PersistentVolume", *_MONITORING_KINDS),
+    "Pod": _SELECTING_KINDS,
+    "Service": _SELECTING_KINDS,
+}
+"""By the kind of a chain's live objects, the kinds of its manifests whose names or fields depend on them."""
 _CERTIFICATE_RULES = "-vault-certificate]"
 """The end of the path of the alert rules that an apply derives from its stored certificate."""
 
@@ -80,13 +87,42 @@ def detect_object_drift(topology: Topology, target: Target) -> Drift:
     """Return how a cluster's objects differ from those that the spec's Vault and chains have, and what is unread."""
     with open_context(target, topology.name) as context:
         api = _ListingKubernetes(context.connections.kubernetes)
-        connections = cast(Connections, _OnlyKubernetes(api))
-        context = context.with_changes(connections=connections)
-        drift = _Comparison(context, api).run(topology, is_own_cluster=True)
-        if not drift.differences:
+        return _Comparison(_with_client(context, api), api).run(topology)
+
+
+def read_configured_seal(topology: Topology, target: Target) -> str:
+    """Return the seal in the ConfigMap of meshlab's Vault; empty if there is none. Raises `KubernetesError`."""
+    with open_context(target, topology.name) as context:
+        if "kubernetes" not in context.connections.systems:
+            return ""
+        api = _ListingKubernetes(context.connections.kubernetes)
+        config = api.find("v1", "ConfigMap", "vault-config", VAULT_NAMESPACE)
+    return find_seal([{**config, "kind": "ConfigMap"}]) if config and is_deployed_by_meshlab(config) else ""
+
+
+def discount_unread_replicas(drift: Drift, topology: Topology, target: Target) -> Drift:
+    """Return the drift of a plan with the chains' objects as not checked, if their replicas cannot be read.
+
+    The plan then has the objects of a new cluster, from which those of a running one may rightly differ.
+    """
+    if not drift.differences:
+        return drift
+    builder = PlanBuilder(with_shamir_seal(topology), target, report_only=True)
+    with open_context(target, topology.name) as context:
+        load_deployed(builder, context)
+        if not (error := get_deployed(builder).read_error):
             return drift
-        other = _Comparison(context, api).run(with_shamir_seal(topology), is_own_cluster=False)
-        return min(drift, other, key=lambda candidate: len(candidate.differences))
+        add_object_steps(builder, is_own_cluster=True)
+        add_monitoring_steps(builder, context)
+    steps = {step.id for step in builder.steps if _depends_on_chains(find_manifest(step) or {})}
+    steps |= {step.id for step in builder.steps if step.system == "chains"}
+    differences, unread = [], []
+    for entry in drift.differences:
+        if entry.step in steps or entry.step == "workloads":  # The latter are objects that the plan lacks.
+            unread.append(replace(entry, action="unreachable", text=error))
+        else:
+            differences.append(entry)
+    return replace(drift, differences=tuple(differences), unreachable=(*drift.unreachable, *unread))
 
 
 class _ListingKubernetes:
@@ -119,12 +155,43 @@ class _ListingKubernetes:
         )
 
 
+class _ReadableKubernetes:
+    """A client that treats what it cannot read as absent, and records the reason by kind in `errors`."""
+
+    def __init__(self, api: _ListingKubernetes) -> None:
+        self._api = api
+        self.errors: dict[str, str] = {}
+
+    def ready(self) -> bool:
+        return True
+
+    def list(self, api_version: str, kind: str, namespace: str | None = None) -> Sequence[Manifest]:
+        try:
+            return self._api.list(api_version, kind, namespace)
+        except KubernetesError as error:
+            self.errors[kind] = str(error)
+            return []
+
+    def find(self, api_version: str, kind: str, name: str, namespace: str | None = None) -> Manifest | None:
+        try:
+            return self._api.find(api_version, kind, name, namespace)
+        except KubernetesError as error:
+            self.errors[kind] = str(error)
+            return None
+
+
 @dataclass(frozen=True)
 class _OnlyKubernetes:
     """The part of `Connections` that the steps of objects use."""
 
-    kubernetes: _ListingKubernetes
+    kubernetes: _ListingKubernetes | _ReadableKubernetes
     systems: tuple[str, ...] = ("kubernetes",)
+
+
+def _with_client(
+    context: OperationContext, api: _ListingKubernetes | _ReadableKubernetes
+) -> OperationContext:
+    return context.with_changes(connections=cast(Connections, _OnlyKubernetes(api)))
 
 
 @dataclass
@@ -135,20 +202,24 @@ class _Comparison:
     api: _ListingKubernetes
     differences: list[DriftEntry] = field(default_factory=list)
     unread: list[DriftEntry] = field(default_factory=list)
-    has_unread_replicas: bool = False
+    list_errors: dict[str, str] = field(default_factory=dict)
+    """By kind, why the chains' live objects could not be read."""
     runs_export: bool = False
 
-    def run(self, topology: Topology, *, is_own_cluster: bool) -> Drift:
+    def run(self, topology: Topology) -> Drift:
+        is_own_cluster = _has_objects_of_bring_up(_ReadableKubernetes(self.api), topology)
+        if not is_own_cluster:
+            topology = with_shamir_seal(topology)
         builder = PlanBuilder(
             topology, self.context.target, report_only=True, only_workloads=not is_own_cluster
         )
-        load_deployed(builder, self.context)
-        if error := get_deployed(builder).read_error:
-            self.has_unread_replicas = True
-            self._add_unread(
-                "chains/replicas", "the names, volumes and selectors of the chain replicas", error
-            )
-        self.runs_export = self._has_exported_stateful_set()
+        readable = _ReadableKubernetes(self.api)
+        load_deployed(builder, _with_client(self.context, readable))
+        self.list_errors = readable.errors
+        stateful_sets = _list_stateful_sets(_ReadableKubernetes(self.api))
+        self.runs_export = any(
+            is_exported(item) and not _is_applied_by_meshlab(item) for item in stateful_sets
+        )
         add_object_steps(builder, is_own_cluster=is_own_cluster)
         add_monitoring_steps(builder, self.context, has_etcd=is_own_cluster)
         steps = [step for step in builder.steps if step.intent == "ensure"]
@@ -170,6 +241,9 @@ class _Comparison:
 
     def _compare(self, step: Step, manifest: Manifest) -> None:
         name = _describe(manifest)
+        if reason := self._explain_unknown_manifest(manifest):
+            self._add_unread(step.id, name, reason)
+            return
         try:
             probe = create_operation(step).probe(self.context)
             live = self.api.read(manifest)
@@ -178,13 +252,17 @@ class _Comparison:
                 return
             edits = [edit for edit in probe.differs if not edit.path.endswith(_CERTIFICATE_RULES)]
             reported = {edit.path for edit in probe.differs}
-            others = [*_iter_dropped_fields(manifest, live), *self._iter_pod_edits(live)]
+            others = list(_iter_dropped_fields(manifest, live))
             if self.runs_export:
                 others += _diff_safeguards(live)
+            outdated_pods = ""
+            try:
+                others += self._iter_pod_edits(live)
+                outdated_pods = self._describe_outdated_pods(live)
+            except KubernetesError as error:
+                self._add_unread(step.id, f"the pods of {name}", str(error))
             edits += [edit for edit in others if edit.path not in reported]
-            if self.has_unread_replicas and manifest["metadata"].get("namespace") == CHAINS_NAMESPACE:
-                edits = [edit for edit in edits if not edit.path.startswith(_SELECTOR_FIELDS)]
-            text = "; ".join(map(str, edits)) or self._describe_outdated_pods(live)
+            text = "; ".join(map(str, edits)) or outdated_pods
         except (KubernetesError, StepFailed) as error:
             if not (isinstance(error, StepFailed) and error.reaction == "needs-you"):
                 self._add_unread(step.id, name, str(error).removeprefix(f"{step.title}: "))
@@ -195,13 +273,12 @@ class _Comparison:
         if text:
             self.differences.append(DriftEntry(step.id, name, "change", text))
 
-    def _has_exported_stateful_set(self) -> bool:
-        for namespace in (CHAINS_NAMESPACE, VAULT_NAMESPACE):
-            with suppress(KubernetesError):  # Each StatefulSet is then listed as not checked.
-                stateful_sets = self.api.list("apps/v1", "StatefulSet", namespace)
-                if any(is_exported(item) and not _is_applied_by_meshlab(item) for item in stateful_sets):
-                    return True
-        return False
+    def _explain_unknown_manifest(self, item: Manifest) -> str:
+        """Return why it is unknown whether and how the spec has an object; empty if that is known."""
+        if not _depends_on_chains(item):
+            return ""
+        inputs = (kind for kind, dependents in _DEPENDENT_KINDS.items() if item["kind"] in dependents)
+        return next((self.list_errors[kind] for kind in inputs if kind in self.list_errors), "")
 
     def _iter_pod_edits(self, live: Manifest) -> Iterator[FieldDiff]:
         """Pods are found by name, because a StatefulSet releases one that has lost a label of its selector."""
@@ -225,8 +302,9 @@ class _Comparison:
 
     def _find_unread_monitors(self, namespace: str) -> None:
         try:
-            self.api.list(monitoring.API_VERSION, "PodMonitor", namespace)
-            self.api.list(monitoring.API_VERSION, "PrometheusRule", namespace)
+            for kind in _MONITORING_KINDS:
+                self.api.list(monitoring.API_VERSION, kind, namespace)
+            self.api.find("v1", "Namespace", namespace)
         except KubernetesError as error:
             if error.status != 404:  # Without the operator, Prometheus gets the export's plain files.
                 self._add_unread("kubernetes/monitoring", "the monitors and alert rules", str(error))
@@ -242,12 +320,43 @@ class _Comparison:
         for item in items:
             is_deleted = "deletionTimestamp" in item["metadata"]
             is_meshlabs = is_deployed_by_meshlab(item) or _is_replica_volume(item)
-            if is_meshlabs and not is_deleted and _describe(item) not in planned:
+            if not is_meshlabs or is_deleted or _describe(item) in planned:
+                continue
+            if reason := self._explain_unknown_manifest(item):
+                self._add_unread("kubernetes/left-over", _describe(item), reason)
+            else:
                 entry = DriftEntry("kubernetes/left-over", _describe(item), "extra", "no longer in the spec")
                 self.differences.append(entry)
 
     def _add_unread(self, step: str, title: str, reason: str) -> None:
         self.unread.append(DriftEntry(step, title, "unreachable", reason))
+
+
+def _list_stateful_sets(api: _ReadableKubernetes) -> list[Manifest]:
+    namespaces = (CHAINS_NAMESPACE, VAULT_NAMESPACE)
+    return [item for namespace in namespaces for item in api.list("apps/v1", "StatefulSet", namespace)]
+
+
+def _has_objects_of_bring_up(api: _ReadableKubernetes, topology: Topology) -> bool:
+    """Return whether the objects are those of a bring-up or its export, and not those of ``--only workloads``.
+
+    The latter know no control plane: they place Vault by node name, and do not monitor etcd.
+    """
+    stateful_sets = _list_stateful_sets(api)
+    if not stateful_sets or any(map(is_exported, stateful_sets)):
+        return True
+    if vault := api.find("apps/v1", "StatefulSet", VAULT_STATEFUL_SET, VAULT_NAMESPACE):
+        pod = vault["spec"]["template"]["spec"]
+        return "topologySpreadConstraints" in pod or not dig(pod, "affinity", "nodeAffinity")
+    if topology.monitoring is None:
+        return False
+    return bool(api.find(monitoring.API_VERSION, "PodMonitor", "meshlab-etcd", topology.monitoring.namespace))
+
+
+def _depends_on_chains(item: Mapping[str, Any]) -> bool:
+    """Return whether an object belongs to a chain's replicas, or monitors them."""
+    namespaces = (dig(item, "metadata", "namespace"), dig(item, "spec", "claimRef", "namespace"))
+    return CHAINS_NAMESPACE in namespaces or item.get("kind") in _MONITORING_KINDS
 
 
 def _describe(item: Mapping[str, Any]) -> str:

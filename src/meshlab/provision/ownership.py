@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
+from meshlab.base.single_flight import SingleFlightCache
 from meshlab.model import LiveError
 from meshlab.provision.manifests import vault
 from meshlab.provision.plan.builder import CannotPlan
@@ -37,7 +38,6 @@ from meshlab.provision.systems.omni.ownership import find_omni_cluster
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import MissingPrerequisiteError, StepFailed
 from meshlab.provision.systems.workloads import require_same_cluster
-from meshlab.single_flight import SingleFlightCache
 
 _READER_THREADS = 4
 
@@ -178,7 +178,11 @@ def _list_locks(operation: Operation, context: OperationContext) -> list[str]:
     locks = context.get_cached("Omni locks", lambda: read_locks(context))
     if locks.cluster:
         return [locks.cluster]
-    affected = operation.affected_machines(context, locks.addresses) if locks.machines else ()
+    addresses = locks.addresses
+    # The locks of an upgrade hold back only Omni, and the upgrade itself lifts them.
+    if operation.step.declaration.upgrades or "omni" not in _get_changed_systems(operation):
+        addresses = {uuid: value for uuid, value in addresses.items() if uuid not in locks.awaiting_upgrade}
+    affected = operation.affected_machines(context, addresses) if addresses else ()
     return [locks.machines[uuid] for uuid in sorted(affected)]
 
 

@@ -18,9 +18,9 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cache
 
+from meshlab.base.messages.sanitize import join_names
 from meshlab.live.target import Target
 from meshlab.model import LiveError, Topology
-from meshlab.model.messages.sanitize import join_names
 from meshlab.provision.availability import OMNI_ACCOUNT_STEP, SATISFIED, Availability
 from meshlab.provision.compare import is_wait_step
 from meshlab.provision.maintenance.replacement import explain_absence

@@ -11,7 +11,9 @@ from meshlab.model import MeshlabError, Topology
 from meshlab.model.spec.talos_options import without_patches
 from meshlab.provision.availability import Availability, has_been_up
 from meshlab.provision.compare import compare, compare_with_results, is_wait_step, read_completed_steps
+from meshlab.provision.formattable_disks import read_formattable_disks
 from meshlab.provision.guard.data import with_data_losses
+from meshlab.provision.key_recipients import read_key_recipients
 from meshlab.provision.observed_state import ObservedState, observe_cluster
 from meshlab.provision.ownership import NotOwned, check_plan, find_unowned
 from meshlab.provision.plan.builder import Mode, PlanBuilder
@@ -19,8 +21,11 @@ from meshlab.provision.plan.plan import Action, Plan, Purpose, sort_topologicall
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.attach import find_open_plan
 from meshlab.provision.run.lease_backends import can_reach_aws, has_aws_steps
+from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.aws.account import require_same_account
+from meshlab.provision.systems.aws.account import require_same_account, require_spec_region
+from meshlab.provision.systems.chains.first_pruning import require_safe_stops
+from meshlab.provision.systems.chains.logins import require_no_logins
 from meshlab.provision.systems.omni.clusters import SyncOmniCluster
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos.cluster_operations import BootstrapEtcd
@@ -87,6 +92,9 @@ def build_plan(
         if purpose in DECLARATIVE_PURPOSES:
             steps = sort_topologically(steps)
         plan = Plan(name, purpose, cluster=topology.name, target=target.name, mode=builder.mode, steps=steps)
+        # A destroy must stay possible after an edit of the spec. The journal ties it to the right region.
+        if has_aws_steps(plan) and purpose != "destroy":
+            require_spec_region(topology, target)
         if compare_live and has_aws_steps(plan) and can_reach_aws(target):
             with suppress(StepFailed):  # the steps report an unreachable AWS, and the runner checks again
                 require_same_account(observed.context)
@@ -94,8 +102,10 @@ def build_plan(
             open_plan = find_open_plan(
                 target, topology.name, lambda stored: _can_resume(stored, plan, observed)
             )
-            if open_plan is not None and not (compare_live and _is_obstructed(open_plan, plan, observed)):
+            if open_plan is not None and not (compare_live and _needs_new_plan(open_plan, plan, observed)):
                 return open_plan
+        if purpose == "bring-up" and not report_only:
+            require_no_logins(topology)
         if purpose in DECLARATIVE_PURPOSES and not compare_live:
             return plan
         journal = observed.journal
@@ -122,6 +132,12 @@ def _can_resume(stored_plan: Plan, plan: Plan, observed: ObservedState) -> bool:
     return has_same_steps or _is_same_request(stored_plan, plan, observed)
 
 
+def _needs_new_plan(stored_plan: Plan, plan: Plan, observed: ObservedState) -> bool:
+    return _is_obstructed(stored_plan, plan, observed) or _has_unapproved_machines(
+        stored_plan, plan, observed
+    )
+
+
 def _is_obstructed(stored_plan: Plan, plan: Plan, observed: ObservedState) -> bool:
     """Return whether a failed update would fail again, on something unavailable that a new plan can leave out."""
     run = observed.journal.run(stored_plan.run)
@@ -135,7 +151,14 @@ def _is_obstructed(stored_plan: Plan, plan: Plan, observed: ObservedState) -> bo
 
 
 def _with_losses(plan: Plan, builder: PlanBuilder, observed: ObservedState) -> Plan:
-    """Return the plan with the data that its steps erase, and the data on the machines that it wipes."""
+    """Return the plan with the data that its steps erase, and the data on the machines that it wipes.
+
+    Raises
+    ------
+    CannotPlan
+        A step would corrupt the data of a chain's replica.
+    """
+    require_safe_stops(plan, builder, observed.context)
     plan = with_data_losses(plan, observed.topology, observed.context)
     return replace(plan, losses=(*builder.losses, *plan.losses))
 
@@ -151,7 +174,34 @@ def _compare_and_check(plan: Plan, observed: ObservedState) -> Plan:
             raise NotOwned(unowned) from None
         raise
     check_plan(compared, context.with_changes(results=results))
-    return compared
+    return _with_hardware(compared, observed)
+
+
+def _with_hardware(plan: Plan, observed: ObservedState) -> Plan:
+    """Return the plan with the machines and the data disks that its approval names."""
+    completed_steps = read_completed_steps(observed.journal)
+    return replace(
+        plan,
+        key_recipients=read_key_recipients(plan, observed.context, completed_steps),
+        formattable_disks=read_formattable_disks(plan, observed.context),
+    )
+
+
+def _has_unapproved_machines(stored_plan: Plan, plan: Plan, observed: ObservedState) -> bool:
+    """Return whether a stopped run needs a machine or a data disk that its approval does not name."""
+    run = observed.journal.run(stored_plan.run)
+    if stored_plan.key_recipients is None or run is None or run.outcome is not Outcome.NEEDS_YOU:
+        return False
+    try:
+        current = _with_hardware(compare(plan, observed.context, observed.journal), observed)
+    except StepFailed:  # The resumed run reports it.
+        return False
+    for machine, approved in stored_plan.formattable_disks.items():
+        if not set(current.formattable_disks.get(machine, ())) <= set(approved):
+            return True
+    return any(
+        item.identity and item not in stored_plan.key_recipients for item in current.key_recipients or ()
+    )
 
 
 def _make_comparison_key(plan: Plan) -> object:
@@ -167,7 +217,7 @@ def _is_same_request(stored_plan: Plan, new_plan: Plan, observed: ObservedState)
     An earlier release made that plan, or it leaves out what was unavailable.
     A run that failed is planned again instead, so that it gets this release's corrections.
     """
-    from meshlab.model.spec import dump, load
+    from meshlab.model.spec import dump, load_stored
 
     def make_request_key(plan: Plan) -> object:
         left_out = {name for item in stored_plan.unchecked for name in item.steps}
@@ -187,7 +237,7 @@ def _is_same_request(stored_plan: Plan, new_plan: Plan, observed: ObservedState)
         return False
     run_files = Workspace.ensure(target, stored_plan.cluster).run(stored_plan.run)
     try:
-        topology = load(run_files.topology)
+        topology = load_stored(run_files.topology)
         stored_target = target if target.clients or target.state else Target.load(run_files.target)
     except MeshlabError:
         return False

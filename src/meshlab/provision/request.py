@@ -6,9 +6,10 @@ import shlex
 from contextlib import nullcontext
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Literal, get_args
 
-from meshlab.model.errors import InputError
+from meshlab.base.errors import InputError
 from meshlab.provision.systems.secret_store.operations import AdoptResources
 
 if TYPE_CHECKING:
@@ -28,10 +29,7 @@ OPTION_NAMES = {
     "mend_clocks": "sync_clocks",
     "make_room": "wipe_ephemeral",
 }
-"""The option name of each `PlanRequest` field that is named differently.
-
-The Python API also accepts the field names as options, so they cannot change.
-"""
+"""The option name of each `PlanRequest` field that is named differently."""
 _MODIFIER_FIELDS = ("lost", "snapshot", "leave_out", "aws_only", "installer_image", "drain", "only")
 """Fields that modify an operation. Every other field selects one."""
 _WORKLOAD_FIELDS = ("only", "adopt", "destroy", "resync")
@@ -87,8 +85,6 @@ class PlanRequest:
         Whether to drain each node before its reboot. By default, if Kubernetes is bound.
     only
         Limits a bring-up, adoption or destroy to the workloads of a running cluster.
-    omni_rollout
-        Whether a bring-up lets Omni roll out config changes itself, without drains or a test on one machine first.
     resync
         The chain replica whose data to erase, as ``WORKLOAD@MACHINE``.
     """
@@ -115,7 +111,6 @@ class PlanRequest:
     adopt: bool = False
     drain: bool | None = None
     only: Literal["workloads"] | None = None
-    omni_rollout: bool = False
     resync: str = ""
 
     def __post_init__(self) -> None:
@@ -177,7 +172,6 @@ class PlanRequest:
         from meshlab.provision.bringup import list_skipped_machines
         from meshlab.provision.maintenance import (
             clocks,
-            config_rollout,
             defragment,
             disk_space,
             etcd_members,
@@ -207,8 +201,6 @@ class PlanRequest:
                 lost, snapshot = recovery
                 return cls(recover="etcd", lost=lost, snapshot=snapshot)
             return cls(recover="vault", snapshot=vault_restore.get_restored_snapshot(plan))
-        if config_rollout.is_left_to_omni(plan):
-            return cls(omni_rollout=True)
         drain = rejoin_waits.get_drain_option(plan)
         if seal.get_target_seal(plan):
             return cls(reseal=True)
@@ -258,7 +250,7 @@ class PlanRequest:
         is_revision_unchecked = compare_live and not catch_up(topology, target)
         # The circuit breaker stops calling a host that has not answered. Only a bring-up uses it: maintenance plans
         # decide about quorum from single answers, so they keep retrying each host.
-        is_bringup = replace(self, only=None, drain=None, omni_rollout=False) == PlanRequest()
+        is_bringup = replace(self, only=None, drain=None) == PlanRequest()
         try:
             with share_breaker() if is_bringup else nullcontext():
                 plan = self._build_plan(topology, target, mode, compare_live)
@@ -275,6 +267,22 @@ class PlanRequest:
         if is_revision_unchecked:
             plan = replace(plan, is_revision_unchecked=True)
         return with_running_pods(plan, topology, target) if compare_live else plan
+
+    @property
+    def has_preview(self) -> bool:
+        """Whether the spec alone determines the steps, so that `preview` can list them."""
+        is_bringup = self == PlanRequest(only=self.only, drain=self.drain)
+        return bool(is_bringup or (self.destroy and not self.only) or self.upgrade or self.reboot)
+
+    def preview(self, topology: Topology, mode: Mode | None = None) -> Plan:
+        """Return a plan that is not compared with any live system, and that cannot be applied."""
+        from meshlab.live.clients import Clients
+        from meshlab.live.target import Target
+
+        with TemporaryDirectory(prefix="meshlab-preview-") as folder:
+            # A real target gives real durations; with no clients, nothing can be contacted.
+            target = Target("offline", Path(folder), mode=mode or "", clients=Clients())
+            return self.plan(topology, target, mode, compare_live=False)
 
     def _build_plan(self, topology: Topology, target: Target, mode: Mode | None, compare_live: bool) -> Plan:
         from meshlab.provision.bringup import destroy, plan_adoption, plan_bringup
@@ -352,7 +360,6 @@ class PlanRequest:
             mode,
             compare_live=compare_live,
             drain=self.drain,
-            omni_rollout=self.omni_rollout,
         )
 
     def format_command(

@@ -20,12 +20,17 @@ from meshlab.provision.plan.builder import MIB, CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.planner import build_plan
+from meshlab.provision.run.attach import find_open_plan
+from meshlab.provision.state.backup_bucket import BUCKET_ENTRY, OPENPGP_KEY_ENTRY
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.state.workspace import Workspace
+from meshlab.provision.systems.backups import add_backup_steps
 from meshlab.provision.systems.chains.deployed import get_deployed, load_deployed
+from meshlab.provision.systems.chains.host_ports import explain_open_host_ports
 from meshlab.provision.systems.chains.system import SYSTEM as CHAINS
 from meshlab.provision.systems.chains.volumes import require_room_to_grow
 from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.network_policies import explain_unknown_enforcement
 from meshlab.provision.systems.kubernetes.objects import ApplyManifest, format_path
 from meshlab.provision.systems.kubernetes.secrets import SecretObject
 from meshlab.provision.systems.kubernetes.steps import API_READY_STEP, add_apply_step, add_delete_step
@@ -73,6 +78,7 @@ def plan_workloads(
         The spec has nothing to deploy, Kubernetes is not bound, or an object belongs to someone else.
     """
     is_foreign = is_adopted(topology, target)
+    open_ports: list[str] = []
 
     def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         builder.only_workloads = True
@@ -80,6 +86,8 @@ def plan_workloads(
         is_own_cluster = not is_foreign and "kubernetes" in context.connections.systems
         if is_own_cluster:
             require_default_storage(topology)
+        elif is_foreign and compare_live and not report_only:
+            _require_shamir_seal(builder)
         if compare_live:
             load_deployed(builder, context)
         if is_own_cluster and not report_only:
@@ -93,13 +101,18 @@ def plan_workloads(
         )
         if compare_live:
             add_vault_rollout(builder, context, report_only=report_only)
+        add_backup_steps(builder, context if compare_live else None, has_etcd=False)
         add_monitoring_steps(builder, context if compare_live else None, has_etcd=is_own_cluster)
         _add_verification(builder, workloads)
+        if compare_live and not (report_only or context.is_modelled):
+            open_ports.extend(explain_open_host_ports(builder, is_own_cluster=is_own_cluster))
+            if target.real:
+                open_ports.extend(explain_unknown_enforcement(builder))
         if compare_live and is_foreign:
             tie_to_cluster(builder, context)
 
     try:
-        return build_plan(
+        plan = build_plan(
             topology,
             target,
             f"Deploy the workloads of {topology.name}",
@@ -115,6 +128,10 @@ def plan_workloads(
             raise
         error.add_note("To adopt only these objects, keep `--only workloads` (Python: only='workloads').")
         raise
+    # A run that is already approved can finish.
+    if open_ports and not find_open_plan(target, topology.name, lambda stored: stored.hash == plan.hash):
+        raise CannotPlan("\n".join(open_ports))
+    return plan
 
 
 def add_object_steps(builder: PlanBuilder, *, is_own_cluster: bool, generation: int = 0) -> None:
@@ -137,8 +154,22 @@ def require_default_storage(topology: Topology) -> None:
             )
 
 
+def _require_shamir_seal(builder: PlanBuilder) -> None:
+    """Refuse the ``awskms`` seal, whose key and instance role only a full bring-up creates."""
+    vault = builder.find_vault()
+    if vault and vault.machines and vault.seal == "awskms":
+        raise CannotPlan(
+            f"{vault.name}: `seal: awskms` needs a KMS key and an instance role, which meshlab creates only with a"
+            " cluster of its own. Set `seal: shamir`. A Vault that `--only workloads` has deployed already has that"
+            " seal, so the edit restarts nothing"
+        )
+
+
 def with_shamir_seal(topology: Topology) -> Topology:
-    """Replace the ``awskms`` seal, whose key and instance role only a full bring-up creates. The plan says so."""
+    """Return the topology with the seal that Vault has in a cluster that meshlab did not create.
+
+    Only previews, `check`, drift and recoveries use this for a spec with another seal. A plan refuses that spec.
+    """
     vault = next((workload for workload in topology.workloads if workload.seal == "awskms"), None)
     return topology.with_component(replace(vault, seal="shamir")) if vault else topology
 
@@ -270,9 +301,13 @@ def plan_workload_removal(topology: Topology, target: Target, *, compare_live: b
                     objects[name]["kind"], "meshlab created or adopted it for the workloads."
                 )
                 add_delete_step(builder, objects[name], reason, *previous)
+        # The next Vault could not open this one's backups, so they must not pass for its own.
+        backup_entries = (
+            [BUCKET_ENTRY, OPENPGP_KEY_ENTRY] if BUCKET_ENTRY in observed.context.secret_store else []
+        )
         builder.add(
             "remove/strongbox",
-            ArchiveSecrets(prefixes=[f"{role} " for role in ("vault", *chains.CHAINS)]),
+            ArchiveSecrets(prefixes=[*(f"{role} " for role in ("vault", *chains.CHAINS)), *backup_entries]),
             title="Archive the secrets of the workloads",
             why="Vault's keys stay archived in the secret store; the next deployment generates new ones.",
             duration=SECRET_STORE_DURATION,

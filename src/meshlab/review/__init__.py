@@ -10,10 +10,10 @@ import sys
 from importlib import import_module
 from types import ModuleType
 
-from meshlab.review.interface import Finding, Rule, Severity
-from meshlab.review.table import RULES, review, rule_id
+from meshlab.review.interface import Finding
+from meshlab.review.table import RULES, review
 
-__all__ = ["RULES", "Finding", "Rule", "Severity", "review", "rule_id"]
+__all__ = ["RULES", "Finding", "review"]
 
 
 class _CallablePackage(ModuleType):

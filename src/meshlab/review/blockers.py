@@ -10,13 +10,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import date
 
+from meshlab.base.environment.clock import today
+from meshlab.base.errors import InputError
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.assumptions.gaps import drop_stale_gaps
 from meshlab.model.components import Workload
 from meshlab.model.dependencies.edges import list_required_services
-from meshlab.model.environment.clock import today
-from meshlab.model.errors import InputError
-from meshlab.model.health.forks import find_coming_forks, find_missed_forks, judge_on
-from meshlab.model.messages.sanitize import join_truncated
+from meshlab.model.health.forks import find_coming_forks
+from meshlab.model.resolved_design import resolve
 from meshlab.model.tables.fork_readiness import ForkReadiness, assess_workloads
 from meshlab.model.topology import Topology
 from meshlab.review import (
@@ -95,7 +96,7 @@ def describe_blockers(
         blockers = list_blockers(topology, services, day)
     except InputError as error:
         return f"Not checked for review errors: {str(error).splitlines()[0]}"
-    missed = find_missed_forks(judge_on(topology, day or today()))
+    missed = resolve(topology, day).missed_forks
     counted = [item for item in blockers if item.rule == _FORK_RULE and item.components[0] in missed]
     assumed = [item for item in blockers if item not in counted]
     outages = {item.components[0]: missed[item.components[0]] for item in counted if with_outages}

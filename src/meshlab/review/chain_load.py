@@ -1,73 +1,66 @@
-"""The review rules for the requests that a chain's replicas must carry."""
+"""The review rules for the requests that a chain's replicas must carry. They report the table of losses."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from itertools import count
+from typing import TYPE_CHECKING
 
-from meshlab.model.chains.load import build_chain_load, format_load
-from meshlab.model.chains.request_settings import get_caller_settings, get_replica_settings
+from meshlab.model.chains.load import format_load
+from meshlab.model.resolved_design import resolve
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, review_rule
+
+if TYPE_CHECKING:
+    from meshlab.simulate.verdict.row import LossRow
+
+
+def _iter_overloads(topology: Topology, *, by_proxy: bool) -> Iterator[tuple[LossRow, str]]:
+    """Yield the row, and its text, of each chain that lacks N+1 although enough replicas are left."""
+    design = resolve(topology).upgraded
+    for service in design.topology.platform.chain_services:
+        load = design.get_load(service.main)
+        if not (load.is_known or load.get_rate()):
+            continue
+        # Most reviews need no request model, which is slow to import.
+        from meshlab.simulate.verdict import headlines, row, table
+
+        worst = table.get_loss_table(design).judge(service.main.name).deciding_row
+        if not (worst and worst.is_available and worst.status is row.Status.FAILS):
+            continue
+        if by_proxy == (worst.bottleneck.resource is row.Resource.PROXY):
+            yield worst, headlines.describe_row(worst)
 
 
 @review_rule("chain-load-margin", sources=["https://sre.google/sre-book/addressing-cascading-failures/"])
 def check_chain_load_margin(topology: Topology) -> Iterator[Finding]:
-    """Flag a chain whose other replicas exceed `max-load` after a single loss."""
-    from meshlab.model.chains.serving import find_worst_loss
-
-    for service in topology.platform.chain_services:
-        load = build_chain_load(topology, service.main)
-        if not (service.machines and load.is_known):
-            continue
-        loss = find_worst_loss(topology, load)
-        load = load.on(loss.survivors)
-        if not loss.serving or not load.exceeds_margin(loss.serving):
-            continue
-        name, busy = service.main.name, load.count_busy_replicas() or 0.0
-        advice = "Give each replica more `cores`."
-        if busy < math.inf:
-            needed = next(n for n in count(max(int(busy / load.max_load), 1)) if not load.exceeds_margin(n))
-            advice = (
-                f"Add replicas, so that {needed} remain after any one loss. `meshlab capacity` prices them."
-            )
+    """Flag a chain that fails requests, or exceeds `max-load` or `max-latency`, after a loss that it must survive."""
+    for row, message in _iter_overloads(topology, by_proxy=False):
         yield Finding(
             "chain-load-margin",
             "warning",
-            (name,),
-            f"{loss.condition}, {load.describe_shortage(loss.serving)}",
-            why="Near a replica's limit, requests wait much longer, and a short spike can cause a lasting overload.",
-            evidence=f"workloads {name}: `max-load` is {format_load(load.max_load)}",
-            fix=advice,
+            (row.service,),
+            message,
+            why="Near a limit, requests wait much longer, and a short spike can cause a lasting overload.",
+            evidence=f"workloads {row.service}: `max-load` is {format_load(row.chain.load.max_load)}",
+            fix="Remove that bottleneck. `meshlab capacity` says what to order.",
         )
 
 
 @review_rule("chain-proxy-limit", sources=["https://docs.haproxy.org/2.6/configuration.html#5.2-maxconn"])
 def check_chain_proxy_limit(topology: Topology) -> Iterator[Finding]:
     """Flag a proxy whose `max-in-flight` rejects requests that the replicas could serve after a single loss."""
-    from meshlab.model.chains.serving import find_worst_loss
-
-    for service in topology.platform.chain_services:
-        proxy = get_caller_settings(service).proxy
-        if not (service.machines and proxy and proxy.max_in_flight):
-            continue
-        name, load = service.main.name, build_chain_load(topology, service.main)
-        replica = get_replica_settings(service, load)[name]
-        serving = max(find_worst_loss(topology, load).serving, 1)
-        # By Little's law, the requests in flight are the rate times the service time.
-        needed_rate = min(load.get_rate() / serving / load.max_load, replica.limit or math.inf)
-        needed = needed_rate * replica.service_time.mean
-        if proxy.max_in_flight >= needed:
-            continue
-        advised = math.ceil(2 * (replica.limit or needed_rate) * replica.service_time.mean)
+    for row, message in _iter_overloads(topology, by_proxy=True):
+        server = row.chain.servers[row.survivors[0]]
+        rate = server.limit if server.limit < math.inf else row.chain.rate
+        # By Little's law, the requests in flight are the rate times the service time. Twice that absorbs bursts.
+        advised = max(math.ceil(2 * rate * server.mean_s), 2 * int(server.max_in_flight))
         yield Finding(
             "chain-proxy-limit",
             "warning",
-            (name,),
-            f"the proxy of {name} allows each replica {proxy.max_in_flight} requests in flight, "
-            f"but its peak needs {math.ceil(needed)} after a loss",
+            (row.service,),
+            message,
             why="The proxy rejects requests that the replicas could serve.",
-            evidence=f"workloads {name}: `max-in-flight` is {proxy.max_in_flight}",
+            evidence=f"workloads {row.service}: `max-in-flight` is {server.max_in_flight:.0f}",
             fix=f"Raise `max-in-flight` to {advised}, and simulate a spike.",
         )

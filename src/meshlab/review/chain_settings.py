@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from meshlab.base.errors import InputError
 from meshlab.model.chains.files import require_deployable
 from meshlab.model.chains.replicas import list_replicas
 from meshlab.model.chains.settings import UnsupportedChainSettings, UnsupportedClient
-from meshlab.model.errors import InputError
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, review_rule
 

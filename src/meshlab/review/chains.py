@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from meshlab.base.errors import InputError
 from meshlab.model.chains.client_needs import (
     MEMORY_MARGIN,
     ClientNeed,
@@ -22,7 +23,6 @@ from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.chains.replicas import get_pod_limit
 from meshlab.model.chains.settings import describe_other_mode
 from meshlab.model.components import Workload
-from meshlab.model.errors import InputError
 from meshlab.model.hardware.disks import find_volume_disk
 from meshlab.model.hardware.volume_layout import DATA_VOLUME, list_client_volumes
 from meshlab.model.platform.chain_data import get_network

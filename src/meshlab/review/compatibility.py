@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass
 from functools import lru_cache
 
-from meshlab.model.parsing.table import CsvTable
+from meshlab.base.parsing.table import CsvTable
 from meshlab.model.tables.loading import load_user_tables
 from meshlab.model.tables.versions import merge_version_rows
 from meshlab.model.topology import Topology

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from meshlab.model.assumptions.scope import compute_scope
 from meshlab.model.components import LoadBalancer
+from meshlab.model.resolved_design import resolve
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, join_names, review_rule
 
@@ -53,7 +53,7 @@ def _describe_remainder(topology: Topology) -> str:
 )
 def check_import_incomplete(topology: Topology) -> Iterator[Finding]:
     """Warn that the review does not cover the parts of a cluster that were not imported."""
-    scope = compute_scope(topology)
+    scope = resolve(topology).coverage
     if scope.missing:
         yield Finding(
             "import-incomplete",

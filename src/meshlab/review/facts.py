@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Sequence
 
-from meshlab.model.errors import InputError
+from meshlab.base.errors import InputError
 from meshlab.model.tables.expiry import Fact, describe_expired, list_facts, select_expired
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, review_rule

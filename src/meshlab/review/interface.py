@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import asdict, dataclass, replace
 from dataclasses import field as dataclass_field
-from typing import Any, Literal, Protocol, Self
+from typing import Any, Literal, Self
 
+from meshlab.base.messages import sanitize
 from meshlab.model.components import Component, Machine
 from meshlab.model.components import is_specified as is_specified
-from meshlab.model.messages import sanitize
 from meshlab.model.topology import Topology
 from meshlab.review.edits import Edit
 
@@ -21,21 +21,6 @@ FieldReference = tuple[Component, str]
 """A component and the name of a field that a finding depends on."""
 SEVERITY_ORDER: tuple[Severity, ...] = ("error", "warning", "info")
 _MAX_JOINED_NAMES = 10
-
-
-class Rule(Protocol):
-    """What `review` requires of a rule. Create one with `review_rule`.
-
-    A module also qualifies if it defines `check`, which yields the findings, and `SOURCES`, the URLs of the public
-    documents behind the rule. Its name is then the rule's id.
-    """
-
-    __name__: str
-
-    @property
-    def SOURCES(self) -> tuple[str, ...]: ...
-
-    def check(self, topology: Topology, /) -> Iterator[Finding]: ...
 
 
 @dataclass(frozen=True)
@@ -116,11 +101,6 @@ class ReviewRule:
         return self._function(topology)
 
     __call__ = check
-
-    @property
-    def SOURCES(self) -> tuple[str, ...]:
-        """Alias of `sources` for the `Rule` protocol."""
-        return self.sources
 
 
 def review_rule(rule_id: str, *, sources: Iterable[str]) -> Callable[[RuleFunction], ReviewRule]:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from meshlab.model.components import Component, Site, Workload
-from meshlab.model.health.forks import assume_upgraded
 from meshlab.model.health.serving import BooleanConditions, workload_available
 from meshlab.model.network.internet import get_internet_routes, list_chain_sites
+from meshlab.model.resolved_design import resolve
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, join_names, review_rule
 
@@ -16,7 +16,7 @@ class _BrokenRoute(BooleanConditions):
     """A cluster in which every machine runs, and one component carries no traffic."""
 
     def __init__(self, topology: Topology, failed: str) -> None:
-        self.topology = assume_upgraded(topology)
+        self.topology = resolve(topology).upgraded.topology
         self._failed = failed
 
     def works(self, component: Component) -> bool:
@@ -27,6 +27,8 @@ class _BrokenRoute(BooleanConditions):
 
 
 def _depends_on(topology: Topology, chain: Workload, name: str) -> bool:
+    if chain.name not in resolve(topology).topology:  # It starts later.
+        return False
     before, after = (workload_available(_BrokenRoute(topology, failed), chain) for failed in ("", name))
     return before and not after
 

@@ -6,12 +6,12 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
 
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.units import humanize_bytes, humanize_duration
 from meshlab.model.components import Machine
 from meshlab.model.hardware.instances import InstanceType, get_instance_size, instance_type
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.profiles import CHAINS
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_bytes, humanize_duration
 from meshlab.review.edits import set_fields, set_settings
 from meshlab.review.endpoint_host import find_machine_by_host
 from meshlab.review.interface import Finding, is_specified, join_names, review_rule

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_duration
 from meshlab.review.edits import set_fields
 from meshlab.review.interface import Finding, is_specified, review_rule
 
@@ -146,7 +146,7 @@ def check_etcd_backups(topology: Topology) -> Iterator[Finding]:
     """Flag an etcd without backups that can be restored."""
     omni = topology.orchestrator
     for group in (group for group in topology.raft_groups if group.engine == "etcd"):
-        if omni is None and not group.backup_every:
+        if omni is None and not (topology.backups or group.backup_every):
             yield Finding(
                 "etcd-without-backups",
                 "warning",
@@ -154,8 +154,8 @@ def check_etcd_backups(topology: Topology) -> Iterator[Finding]:
                 f"the design states no backups of {group.name}",
                 "Talos takes none. If etcd's data is lost or damaged on every member, all Kubernetes objects are lost.",
                 f"raft-groups {group.name}: backup-every is not set",
-                "Schedule `meshlab apply SPEC --snapshot etcd` with shared state; see docs/operations.md."
-                f" Set `backup-every` on {group.name} to its interval.",
+                "Name a bucket under `backups`; see docs/reference/backups.md. If another job takes backups, set"
+                f" `backup-every` on {group.name} to its interval.",
                 lacks_input=True,
             )
         elif omni is not None:
@@ -168,8 +168,8 @@ def check_etcd_backups(topology: Topology) -> Iterator[Finding]:
                 if is_enabled
                 else f"{group.name} has no backups in Omni, so a permanent loss of quorum loses the cluster",
                 "Omni restores etcd only from its own backups, not from a surviving member or another snapshot.",
-                f"orchestrator {omni.name}: backup-every is {'set' if is_enabled else 'not set'}",
-                "`meshlab doctor` checks Omni's backup store. In direct mode, schedule snapshots yourself."
+                f"orchestrator {omni.name}: backup-every is {'set' if is_enabled else '0'}",
+                "`meshlab doctor` checks Omni's backup store. Direct mode needs `backups`."
                 if is_enabled
                 else "Set `orchestrator.backup-every: 1h`, and give Omni a backup store.",
                 edit=None if is_enabled else set_fields(omni, backup_every=3_600.0),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from itertools import combinations
 
 from meshlab.model.components import Machine, MachineGroup
@@ -14,13 +15,14 @@ from meshlab.model.network.reachability import (
     is_publicly_reachable,
     lacks_route,
 )
-from meshlab.model.spec.load import data_file, load
+from meshlab.model.releases import get_default_version
 from meshlab.model.topology import Topology
 from meshlab.review.compatibility import parse_version
 from meshlab.review.edits import Edit, set_fields, set_settings
 from meshlab.review.interface import Finding, is_specified, join_names, list_location_fields, review_rule
 
 MAX_PACKET_LOSS = 0.2
+UNISOLATED_PODS_RISK = "pods-reach-all-pods"
 _EC2_MTU = 9001
 _DEFAULT_POD_MTU = {"flannel": 1450, "cilium": 1450, "calico": 1450}
 WIREGUARD_OVERHEAD_BYTES = 80
@@ -144,11 +146,15 @@ def check_pod_mtu(topology: Topology) -> Iterator[Finding]:
             edit=edit,
         ).downgrade_if_assumed((overlay, "overlay"))
     else:
+        is_stated = "talos" not in topology.versions.unstated and all(
+            is_specified(component, "talos") for component in topology
+        )
+        condition = "" if is_stated else f", if the cluster has Talos {topology.versions.talos}"
         yield Finding(
             "mtu-pod-overlay",
             "info",
             (overlay.name,),
-            f"checked: the pod MTU of {pod_mtu} fits the KubeSpan tunnel (maximum {max_mtu})",
+            f"checked: the pod MTU of {pod_mtu} fits the KubeSpan tunnel (maximum {max_mtu}){condition}",
             reason,
             evidence,
             "No action needed unless you raise the CNI's MTU or lower the KubeSpan tunnel's MTU.",
@@ -169,8 +175,7 @@ def _choose_talos_upgrade(topology: Topology) -> Edit | None:
 
 
 def _upgrade_talos(topology: Topology) -> Topology:
-    """Use the release of the bundled design without flaws."""
-    upgraded = set_settings("versions", talos=load(data_file("hardened.yaml")).versions.talos)(topology)
+    upgraded = replace(topology, versions=topology.versions.state(talos=get_default_version("talos")))
     return set_settings("networks", pod_mtu=0)(upgraded)
 
 
@@ -292,7 +297,7 @@ def check_overlay_subnet(topology: Topology) -> Iterator[Finding]:
 
 
 @review_rule(
-    "pods-reach-all-pods",
+    UNISOLATED_PODS_RISK,
     sources=[
         "https://kubernetes.io/docs/concepts/services-networking/network-policies/#prerequisites",
         "https://pkg.go.dev/github.com/flannel-io/flannel@v0.28.11",
@@ -303,15 +308,15 @@ def check_pod_isolation(topology: Topology) -> Iterator[Finding]:
     sensitive_workloads = tuple(w.name for w in topology.workloads if w.role)
     if sensitive_workloads and not topology.versions.enforces_network_policies:
         yield Finding(
-            "pods-reach-all-pods",
+            UNISOLATED_PODS_RISK,
             "info",
             sensitive_workloads,
             f"pods are not isolated: {topology.versions.network_policy_warning}",
             "A compromised pod can reach unauthenticated blockchain APIs and Vault's Raft port. NetworkPolicy objects "
             "are accepted but have no effect.",
             f"versions: cni {topology.versions.cni}",
-            "Set versions.flannel-policies (Talos 1.13+), or use Cilium or Calico. Bring-up then creates network "
-            "policies for Vault and the blockchain nodes.",
+            "Use flannel on Talos 1.13 or later without `flannel-policies: false`, or use Cilium or Calico. Bring-up "
+            "then creates network policies for Vault and the blockchain nodes.",
         )
 
 

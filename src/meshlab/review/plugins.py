@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from meshlab.model.environment.plugins import PLUGIN_ERRORS, Plugin, load_plugins, require_type
-from meshlab.model.errors import MeshlabError
+from meshlab.base.environment.plugins import PLUGIN_ERRORS, Plugin, load_plugins, require_type
+from meshlab.base.errors import MeshlabError
 from meshlab.model.profiles.client_plugins import list_plugin_failures
 from meshlab.model.topology import Topology
 from meshlab.review.interface import SEVERITY_ORDER, Finding, ReviewRule

@@ -10,9 +10,9 @@ from dataclasses import replace
 from functools import partial
 from itertools import combinations
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.components import DrawnEdge, MachineGroup
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_duration
 from meshlab.review.edits import set_fields
 from meshlab.review.interface import Finding, is_specified, join_names, list_location_fields, review_rule
 from meshlab.review.raft_groups import find_etcd_groups

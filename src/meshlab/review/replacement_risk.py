@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
+from meshlab.base.units import UNITS
 from meshlab.model.components import RaftGroup
 from meshlab.model.topology import Topology
-from meshlab.model.units import UNITS
 
 _YEAR_S = UNITS["duration"]["y"]
 _DAY_S = UNITS["duration"]["d"]

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from meshlab.base.errors import InputError
+from meshlab.base.units import humanize_bandwidth
 from meshlab.model.components import is_specified
-from meshlab.model.errors import InputError
 from meshlab.model.health.loads import Load, list_loads, list_slow_uplinks
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_bandwidth
 from meshlab.review.interface import Finding, join_names, review_rule
 
 _SOURCES = [

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.units import humanize_bytes, humanize_duration, humanize_size
 from meshlab.model.hardware.disks import find_data_disks, list_disk_loads
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.profiles import PROFILES
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_bytes, humanize_duration, humanize_size
 from meshlab.review.edits import set_fields
 from meshlab.review.interface import Finding, Severity, is_specified, join_names, review_rule
 from meshlab.review.raft_groups import find_etcd_groups

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 from difflib import get_close_matches
-from types import ModuleType
 
+from meshlab.base.errors import InputError
 from meshlab.model.assumptions.gaps import drop_stale_gaps
-from meshlab.model.errors import InputError
 from meshlab.model.topology import Topology
 from meshlab.review import (
     addresses,
@@ -30,13 +29,21 @@ from meshlab.review import (
     versions,
     workloads,
 )
-from meshlab.review.interface import SEVERITY_ORDER, Finding, ReviewRule, Rule, RuleFunction
+from meshlab.review.interface import SEVERITY_ORDER, Finding, ReviewRule
 from meshlab.review.plugins import load_rule_plugins, run_rule_plugins
 
 DATA_LOSS_RISK = "data-loss"
 """The entry of `accepted-risks` with which `check` passes the removal of Vault or a chain. It is no review rule."""
+HOST_API_RISK = "host-api-open"
+"""The entry with which ``--only workloads`` deploys a chain whose APIs listen on its machines' own addresses."""
+NO_BRING_UP_RISK = "no-bring-up"
+"""The entry with which `check` passes a spec that `plan` refuses, because another tool builds the cluster."""
+NO_BACKUPS_RISK = "no-backups"
+"""The entry with which a bring-up accepts a new cluster whose etcd or Vault has no backups outside it."""
+SEALED_UPGRADE_RISK = "upgrade-seals-vault"
+"""The entry with which Omni may upgrade a Talos that reboots although a Vault pod is still sealed."""
 
-RULES: tuple[Rule, ...] = (
+RULES: tuple[ReviewRule, ...] = (
     network.check_cilium_bypasses_kubespan,
     network.check_clear_text_bypass,
     network.check_double_encapsulation,
@@ -129,6 +136,8 @@ RULES: tuple[Rule, ...] = (
     versions.check_kubernetes_talos_mismatch,
     tested_versions.check_untested_versions,
     versions.check_omni_worker_access,
+    versions.check_talos_security_fixes,
+    versions.check_firewall_blocks_omni_tunnel,
     versions.check_raft_without_pre_vote,
     machines.check_host_overcommitted,
     quorum.check_quorum_on_one_host,
@@ -147,15 +156,8 @@ RULES: tuple[Rule, ...] = (
 )
 
 
-def rule_id(rule: Rule) -> str:
-    """Return a rule's permanent id, such as ``overlay-slash-24``. A module's id is derived from its name."""
-    if isinstance(rule, ReviewRule):
-        return rule.id
-    return rule.__name__.rpartition(".")[2].replace("_", "-")
-
-
-def review(topology: Topology) -> tuple[Finding, ...]:
-    """Check a design against all review rules and return the findings, most severe first.
+def review(topology: Topology, *, without: tuple[str, ...] = ()) -> tuple[Finding, ...]:
+    """Check a design against the review rules, `without` some, and return the findings, most severe first.
 
     Examples
     --------
@@ -164,7 +166,7 @@ def review(topology: Topology) -> tuple[Finding, ...]:
     'asg-around-etcd'
     """
     topology = drop_stale_gaps(topology)
-    findings = [finding for rule in RULES for finding in _get_rule_function(rule)(topology)]
+    findings = [finding for rule in RULES if rule.id not in without for finding in rule.check(topology)]
     findings = _apply_accepted_risks([*findings, *run_rule_plugins(topology)], topology)
     return tuple(sorted(findings, key=lambda f: (SEVERITY_ORDER.index(f.severity), f.rule, f.components)))
 
@@ -172,8 +174,15 @@ def review(topology: Topology) -> tuple[Finding, ...]:
 def _apply_accepted_risks(findings: list[Finding], topology: Topology) -> list[Finding]:
     """Downgrade the warnings that the spec accepts. Raise `InputError` if it names an unknown rule."""
     reasons = {risk.rule: risk.reason for risk in topology.accepted_risks}
-    known_rules = {rule_id(rule) for rule in RULES if hasattr(rule, "__name__")}  # a custom rule may lack one
-    known_rules |= {DATA_LOSS_RISK, *(finding.rule for finding in findings)}
+    known_rules = {rule.id for rule in RULES}
+    known_rules |= {
+        DATA_LOSS_RISK,
+        HOST_API_RISK,
+        NO_BACKUPS_RISK,
+        NO_BRING_UP_RISK,
+        SEALED_UPGRADE_RISK,
+        *(finding.rule for finding in findings),
+    }
     plugins = load_rule_plugins()
     known_rules |= {rule.id for plugin in plugins for rule in plugin.value or ()}
     all_rules_loaded = all(plugin.value is not None for plugin in plugins)
@@ -190,11 +199,3 @@ def _apply_accepted_risks(findings: list[Finding], topology: Topology) -> list[F
         else finding
         for finding in findings
     ]
-
-
-def _get_rule_function(rule: object) -> RuleFunction:
-    """Return a rule's `check`, or `look`, its old name. The alias table covers only subclasses of the rule types."""
-    # In a module that defines `look`, a function named `check` is an unrelated helper.
-    uses_old_name = hasattr(rule, "look") if isinstance(rule, ModuleType) else not hasattr(rule, "check")
-    function: RuleFunction = getattr(rule, "look" if uses_old_name else "check")
-    return function

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.components import Machine, Workload
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_duration
 from meshlab.review.edits import Edit, set_fields
 from meshlab.review.interface import Finding, is_specified, join_names, review_rule
 
@@ -166,6 +166,8 @@ def check_single_audit_device(topology: Topology) -> Iterator[Finding]:
 )
 def check_snapshots(topology: Topology) -> Iterator[Finding]:
     """Flag a Vault with integrated storage that takes no snapshots."""
+    if topology.backups:
+        return
     for workload in (w for w in topology.workloads if w.role == "vault" and w.group and not w.snapshot_every):
         yield Finding(
             "vault-without-snapshots",

@@ -6,9 +6,10 @@ import json
 from collections.abc import Iterator, Sequence
 from datetime import date
 
+from meshlab.base.environment.clock import today
 from meshlab.model.components import RaftGroup
-from meshlab.model.environment.clock import today
-from meshlab.model.parsing.image_names import OPEN_TAG
+from meshlab.model.firewall.effective import EffectiveFirewalls
+from meshlab.model.image_names import OPEN_TAG
 from meshlab.model.tables.fork_readiness import WARNING_DAYS, ForkReadiness, assess_workloads
 from meshlab.model.topology import Topology
 from meshlab.review.compatibility import (
@@ -304,6 +305,48 @@ def check_omni_worker_access(topology: Topology) -> Iterator[Finding]:
         if omni.hosted == "self"
         else "Remove `versions.omni`, because Sidero Labs upgrades the hosted Omni.",
     )
+
+
+@review_rule("talos-lacks-security-fixes", sources=["https://github.com/siderolabs/talos/releases"])
+def check_talos_security_fixes(topology: Topology) -> Iterator[Finding]:
+    """Flag a patch release of Talos that predates a known security fix of its minor version."""
+    version = parse_version(topology.versions.talos)
+    for row in load_compatibility_ranges(topology):
+        is_for_minor = (row.subject, row.dependency, row.version) == ("security", "talos", version[:2])
+        if is_for_minor and not row.includes(version):
+            fixed = format_version(row.lowest)
+            yield Finding(
+                "talos-lacks-security-fixes",
+                "warning",
+                tuple(machine.name for machine in topology.machines),
+                f"Talos {format_version(version)} lacks the security fixes of {fixed}",
+                why="The fixes are public, so an attacker can find what they close.",
+                evidence=f"versions: talos {topology.versions.talos}; {row.source}",
+                fix=f"Set `versions.talos` to v{fixed} or later. For a running cluster, then run `apply --upgrade`.",
+            )
+
+
+@review_rule(
+    "firewall-blocks-omni-tunnel", sources=["https://github.com/siderolabs/talos/releases/tag/v1.14.8"]
+)
+def check_firewall_blocks_omni_tunnel(topology: Topology) -> Iterator[Finding]:
+    """Flag a Talos firewall that drops Omni's connections if SideroLink runs through its gRPC tunnel."""
+    row = find_compatibility_range("omni-tunnel", "talos", topology)
+    version = parse_version(topology.versions.talos)
+    if topology.orchestrator is None or row is None or row.includes(version):
+        return
+    firewalls = EffectiveFirewalls(topology)
+    if names := tuple(machine.name for machine in topology.machines if firewalls.blocks_by_default(machine)):
+        yield Finding(
+            "firewall-blocks-omni-tunnel",
+            "warning",
+            names,
+            f"with Omni's gRPC tunnel, the firewall of Talos {format_version(version)} cuts off {join_names(names)}",
+            why="That firewall does not trust the tunnel's interface, and Omni does not roll a first config back. The "
+            "boot media or Omni can turn the tunnel on, so the spec does not show whether it is used.",
+            evidence=f"versions: talos {topology.versions.talos}; the default action is block",
+            fix=f"Use Talos {format_version(row.lowest)} or later.",
+        )
 
 
 @review_rule(

@@ -6,10 +6,10 @@ import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
+from meshlab.base.messages.sanitize import format_count
 from meshlab.model.components import Workload
 from meshlab.model.constraints import DisruptionBudget
 from meshlab.model.health.serving import HealthyCluster
-from meshlab.model.messages.sanitize import format_count
 from meshlab.model.network.reachability import describe_missing_path
 from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.topology import Topology

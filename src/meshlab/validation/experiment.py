@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from meshlab.model.errors import MeshlabError
+from meshlab.base.errors import MeshlabError
 
 ETCD_FAULTS = ("kill", "kill-follower", "pause", "partition", "partition-one-way", "disk-stall")
 VAULT_FAULTS = ("kill", "kill-before-promotion", "full-restart", "seal-after-restart")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from meshlab.base.units import UnitError, parse_with_unit
 from meshlab.emulate.processes import binaries
-from meshlab.model.units import UnitError, parse_with_unit
 from meshlab.validation.experiment import CannotValidate, Experiment
 
 _DEFAULT_DURATIONS: dict[str, dict[str, str]] = {

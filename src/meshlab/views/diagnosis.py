@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from base64 import b64encode
 
+from meshlab.base.reporting.html import render
 from meshlab.incident.parse.shifts import describe_shift
 from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.changes import describe_changes, describe_trigger
 from meshlab.incident.report.from_logs.client_failures import describe_client_failures
 from meshlab.incident.report.from_logs.content import Entry, limited
 from meshlab.incident.report.from_logs.summary import Summary, selected
-from meshlab.reporting.html import render
 
 
 def render_diagnosis(summary: Summary) -> str:

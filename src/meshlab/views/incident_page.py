@@ -6,10 +6,9 @@ A "map" is the topology diagram at one time. The "lanes" are the timeline plot, 
 from __future__ import annotations
 
 import base64
-from pathlib import Path
 
+from meshlab.base.reporting.html import render
 from meshlab.model import State
-from meshlab.reporting.html import render
 from meshlab.views.panels.components.timeline_image import TimelineImage
 from meshlab.views.panels.incident import TIMELINE_ALT_TEXT, IncidentPanel
 from meshlab.views.state_badges import render_svg
@@ -48,12 +47,6 @@ def render_incident_page(panel: IncidentPanel, title: str, summary: str = "") ->
         lanes=timeline_image,
         **slider,
     )
-
-
-def write_page(panel: IncidentPanel, path: Path, title: str, summary: str = "") -> Path:
-    """Write the page from `render_incident_page` and return its path."""
-    path.write_text(render_incident_page(panel, title, summary), encoding="utf-8")
-    return path
 
 
 def _render_diagrams(panel: IncidentPanel, times: list[float]) -> tuple[list[str], list[int]]:

@@ -9,7 +9,7 @@ from html import escape
 from pathlib import Path
 from urllib.parse import quote
 
-from meshlab.model.environment.manual import REFERENCE_PATTERN, find_page
+from meshlab.base.environment.manual import REFERENCE_PATTERN, find_page
 
 
 class Links:

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.messages.sanitize import format_count
 from meshlab.model.imported_chains import list_chains
-from meshlab.model.messages.sanitize import format_count
 
 if TYPE_CHECKING:
     from meshlab.model import Topology
-    from meshlab.simulate import Prediction, ServiceOutlook
+    from meshlab.simulate.layers.objectives import ServiceOutlook
+    from meshlab.simulate.run.prediction import Prediction
 
 MAX_WORKLOADS = 15
 _NOTABLE_DEGRADED_S = 60.0

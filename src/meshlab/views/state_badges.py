@@ -8,8 +8,8 @@ from html import escape
 from io import BytesIO
 from typing import TYPE_CHECKING
 
+from meshlab.base.reporting.html import Cell
 from meshlab.model import State
-from meshlab.reporting.html import Cell
 from meshlab.views.style import get_state_style
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ import sys
 from textwrap import wrap
 from typing import IO
 
-from meshlab.model.environment.manual import resolve_references
-from meshlab.model.messages.sanitize import sanitize_text
+from meshlab.base.environment.manual import resolve_references
+from meshlab.base.messages.sanitize import sanitize_text
 
 PIPED_WIDTH = 140
 """Line width when output is redirected and COLUMNS is unset."""

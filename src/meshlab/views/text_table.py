@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from functools import cache
 from textwrap import wrap
 
-from meshlab.model.messages.sanitize import sanitize_text
+from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.views.terminal import NO_BREAK_MARKER, UNIT_PATTERN, get_terminal_width, protect_quantities
 
 NAME_WIDTH = 24

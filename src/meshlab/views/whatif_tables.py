@@ -1,18 +1,18 @@
-"""HTML for what-if results: a summary followed by capacity, latency, downtime and cost tables."""
+"""HTML for what-if results: the verdict on capacity, followed by capacity, latency, downtime and cost tables."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
-from meshlab.availability.exact.services import MINUTES_PER_YEAR
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.planning.capacity import Resource, summarise_capacity
-from meshlab.planning.chains import HEADINGS, ChainSummary
-from meshlab.planning.explore.formatting import format_failure_share
-from meshlab.planning.latency import Latency
-from meshlab.planning.report.chapters.redundancy import describe_status
-from meshlab.planning.report.dates import NOTABLE_RISK
-from meshlab.planning.report.formatting import (
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.reporting.html import Cell, html_table, keep_dates_whole, render_message
+from meshlab.capacity.chains import HEADINGS, ChainSummary
+from meshlab.capacity.evaluated_design import EvaluatedDesign
+from meshlab.capacity.forecast import summarise_capacity
+from meshlab.capacity.report.chapters.redundancy import describe_status
+from meshlab.capacity.report.dates import NOTABLE_RISK
+from meshlab.capacity.report.formatting import (
     DAYS,
     MOST_YEARS,
     least,
@@ -24,134 +24,76 @@ from meshlab.planning.report.formatting import (
     span,
     years,
 )
-from meshlab.planning.whatif import WhatIfResult
-from meshlab.planning.whatif.evaluator import COMPARISON_SAMPLES
-from meshlab.reporting.html import Cell, html_table, keep_dates_whole, render_message
+from meshlab.simulate.availability.exact.services import MINUTES_PER_YEAR
+from meshlab.simulate.latency import REQUESTS, Latency
+from meshlab.simulate.paths.hops import format_failed_share
 from meshlab.views.interval_bar import render_interval_bar
 from meshlab.views.shortlist import MAX_WORKLOADS
 
 _MAX_RESOURCE_ROWS = 5
-_MAX_LISTED_PROBLEMS = 2
-_SAMPLING_NOTE = (
-    "Results use the same Monte Carlo samples as the capacity plan. "
-    f"Latency changes are estimated from {COMPARISON_SAMPLES:,} of them; the exported plan uses all."
-)
-_LEGEND = "Bar: 90 % interval; line: estimate; circle: before the change; dashed: planning horizon. "
+_LEGEND = "Bar: 90 % interval; line: estimate; circle: before the change; dashed: planning horizon."
+_GOOD, _WARNING, _BAD = "●", "▲", "✖"
+_SYMBOL_BY_STATUS = {"holds": _GOOD, "no-growth-data": _GOOD, "lost": _BAD, "ends": _BAD}
 
 
-GOOD_SYMBOL = "●"
-WARNING_SYMBOL = "▲"
-BAD_SYMBOL = "✖"
-_SEVERITY_ORDER = (BAD_SYMBOL, WARNING_SYMBOL, GOOD_SYMBOL)
+class Statement(NamedTuple):
+    """A sentence and its symbol: ● good, ▲ warning or ✖ bad."""
+
+    symbol: str
+    text: str
 
 
-def summarize_result(result: WhatIfResult) -> str:
-    """Summarise the results in a few sentences, most severe first."""
-    ordered = sorted(build_statements(result), key=lambda statement: _SEVERITY_ORDER.index(statement[0]))
-    return ". ".join(text for _, text in ordered) + "."
+def get_verdict(result: EvaluatedDesign) -> Statement:
+    """Return the title of `Cluster.capacity` for the changed design."""
+    shortages = summarise_capacity(result.fits, result.resources).shortages
+    limit = result.headroom.first_limit
+    if shortages and limit.days:
+        return Statement(_BAD, f"Does not fit: {shortages[0]}")
+    symbol = _SYMBOL_BY_STATUS.get(limit.status, _WARNING)
+    if symbol == _GOOD and result.headroom.quorum_lost:
+        symbol = _WARNING
+    return Statement(symbol, result.headroom.sentences[0])
 
 
-def get_status_symbol(result: WhatIfResult) -> str:
-    """Return the symbol of the most severe result: ● good, ▲ warning or ✖ bad."""
-    return min((symbol for symbol, _ in build_statements(result)), key=_SEVERITY_ORDER.index)
-
-
-def build_statements(result: WhatIfResult) -> list[tuple[str, str]]:
-    """Return a (status symbol, sentence) pair for each result."""
-    capacity = summarise_capacity(result.fits, result.resources)
-    statements = [(GOOD_SYMBOL, "All workloads fit today")]
-    if capacity.shortages:
-        statements = [(BAD_SYMBOL, f"Insufficient capacity: {_join_problems(capacity.shortages)}")]
-    elif capacity.unknown:
-        statements = []
-    if headroom := result.headroom:
-        if headroom.first_limit.status == "lost" and not capacity.shortages:
-            statements = []  # that the pods fit without a loss would read as a contradiction
-        symbol = {"lost": BAD_SYMBOL, "ends": BAD_SYMBOL, "unknown": WARNING_SYMBOL}.get(
-            headroom.first_limit.status, GOOD_SYMBOL
+def list_warnings(result: EvaluatedDesign) -> list[Statement]:
+    """Return what the verdict does not cover, but must not be missed in the tables."""
+    warnings = []
+    latencies = result.measure_latencies(REQUESTS)
+    if failing := [latency.request for latency in latencies if latency.saturated or latency.failing]:
+        warnings.append(Statement(_BAD, f"At this load, requests fail: {join_truncated(failing, 4)}"))
+    verdict = get_verdict(result).text
+    warnings += [Statement(_WARNING, text) for text in result.headroom.sentences if text != verdict]
+    riskiest = max(result.resources, key=lambda resource: resource.within_horizon, default=None)
+    if riskiest and riskiest.within_horizon > NOTABLE_RISK:
+        risk = f"within {span(result.conditions.horizon_s)} is {share(riskiest.within_horizon)}"
+        warnings.append(
+            Statement(_WARNING, f"The risk that {riskiest.subject} runs out of {riskiest.resource} {risk}")
         )
-        statements.insert(bool(capacity.shortages), (symbol, headroom.answer))
-    if result.first is not None:
-        statements.append(_describe_exhaustion(result, result.first))
-    saturated = [
-        f"{latency.request} saturates ({latency.saturated})"
-        for latency in result.requests
-        if latency.saturated
-    ]
-    if saturated:
-        statements.append((BAD_SYMBOL, "Overloaded: " + "; ".join(saturated)))
-    elif failing := [latency for latency in result.requests if latency.failing]:
-        shares = (f"{format_failure_share(latency.failing)} of {latency.request}" for latency in failing)
-        statements.append((BAD_SYMBOL, f"Requests fail: {join_truncated(shares, 4)}"))
-    elif result.requests:
-        statements.append((GOOD_SYMBOL, _describe_slowest(result.requests)))
-    price = f"Monthly cost: {least(result.total)}{' USD' if result.total.monthly.high else ''}"
-    if result.total.missing:
-        statements.append((WARNING_SYMBOL, f"{price}. Excludes: {'; '.join(result.total.missing)}"))
-    else:
-        statements.append((GOOD_SYMBOL, price))
-    if capacity.unknown and not capacity.shortages:  # after the known problems of the same severity
-        statements.append((WARNING_SYMBOL, f"Not checked: {_join_problems(capacity.unknown)}"))
-    return statements
+    if unknown := summarise_capacity(result.fits, result.resources).unknown:
+        warnings.append(Statement(_WARNING, f"Not checked: {join_truncated(unknown, 2)}"))
+    if result.cost.missing:
+        warnings.append(Statement(_WARNING, f"The cost excludes {'; '.join(result.cost.missing)}"))
+    return warnings
 
 
-def _describe_slowest(requests: Sequence[Latency]) -> str:
-    """Name the slowest request. If it goes through Omni, also name the slowest one that the design determines."""
-    slowest, *others = sorted(requests, key=lambda latency: -latency.p99.value)
-    text = f"Slowest request: {slowest.request}, p99 {milliseconds(slowest.p99.value)}"
-    if slowest.request == "kubectl-omni" and others:
-        text += f"; within the cluster: {others[0].request}, p99 {milliseconds(others[0].p99.value)}"
-    return text
-
-
-def _join_problems(problems: Sequence[str]) -> str:
-    omitted_count = len(problems) - _MAX_LISTED_PROBLEMS
-    return "; ".join(problems[:_MAX_LISTED_PROBLEMS]) + (
-        f"; and {omitted_count:,} more" if omitted_count > 0 else ""
+def render_result(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
+    """Render the results as HTML, showing the baseline wherever it differs."""
+    tables = (
+        _render_pools(result) + _render_capacity(result, baseline),
+        _render_latency(result, baseline),
+        _render_availability(result, baseline),
+        _render_cost(result, baseline),
     )
-
-
-def _describe_exhaustion(result: WhatIfResult, earliest: Resource) -> tuple[str, str]:
-    """Describe the first resource to run out. A `NOTABLE_RISK` within the horizon warns; over 50 % is bad."""
-    text = (
-        f"{earliest.subject}'s {earliest.resource} runs out first, in {years(earliest.days_left.mid)}; "
-        f"probability of running out within {span(result.horizon)}: {share(earliest.within_horizon)}"
-    )
-    riskiest = max(result.resources, key=lambda resource: resource.within_horizon)
-    if riskiest.within_horizon > max(earliest.within_horizon, NOTABLE_RISK):
-        text += f" ({riskiest.subject}'s {riskiest.resource}: {share(riskiest.within_horizon)})"
-    if riskiest.within_horizon > 0.5:
-        return BAD_SYMBOL, text
-    if riskiest.within_horizon > NOTABLE_RISK:
-        return WARNING_SYMBOL, text
-    return GOOD_SYMBOL, text
-
-
-def render_result(result: WhatIfResult, baseline: WhatIfResult, *, show_bars: bool = True) -> str:
-    """Render the results as HTML, showing the baseline wherever it differs.
-
-    Pass ``show_bars=False`` for untrusted notebooks, which strip inline SVG and would show gaps.
-    """
-    tables = render_sections(result, baseline, show_bars=show_bars).values()
     cells = "".join(f'<div style="margin:0 28px 12px 0">{table}</div>' for table in tables if table)
-    return (
-        '<p class="meshlab-answer" aria-live="polite" style="max-width:70em">'
-        f"{get_status_symbol(result)} {render_message(summarize_result(result))}</p>"
-        f'<div style="display:flex;flex-wrap:wrap;align-items:flex-start">{cells}</div>'
-        f'<p style="opacity:.75;margin:0">{_LEGEND if show_bars else ""}{_SAMPLING_NOTE}</p>'
+    verdict, *warnings = (
+        f"{symbol} {render_message(text)}." for symbol, text in (get_verdict(result), *list_warnings(result))
     )
-
-
-def render_sections(
-    result: WhatIfResult, baseline: WhatIfResult, *, show_bars: bool = True
-) -> dict[str, str]:
-    """Return the HTML tables by section name. See `render_result` for the arguments."""
-    return {
-        "room": _render_pools(result) + _render_capacity(result, baseline, show_bars),
-        "requests": _render_latency(result, baseline, show_bars),
-        "downtime": _render_availability(result, baseline, show_bars),
-        "cost": _render_cost(result, baseline),
-    }
+    return (
+        f'<p class="meshlab-answer" aria-live="polite" style="max-width:70em">{verdict}</p>'
+        f'<p style="max-width:70em">{"<br>".join(warnings)}</p>'
+        f'<div style="display:flex;flex-wrap:wrap;align-items:flex-start">{cells}</div>'
+        f'<p style="opacity:.75;margin:0">{_LEGEND}</p>'
+    )
 
 
 def render_chains(chains: Sequence[ChainSummary], baseline: Sequence[ChainSummary]) -> str:
@@ -168,10 +110,10 @@ def render_chains(chains: Sequence[ChainSummary], baseline: Sequence[ChainSummar
     return keep_dates_whole(html_table("meshlab-chains", "", ["chain", *HEADINGS], rows)) if rows else ""
 
 
-def _render_pools(result: WhatIfResult) -> str:
+def _render_pools(result: EvaluatedDesign) -> str:
     """Render the N+1 date of each node pool and the exceptions."""
     headroom = result.headroom
-    if headroom is None or not headroom.pools:
+    if not headroom.pools:
         return ""
     rows = [
         (pool.name, describe_status(pool), f"{pool.resource}, by {pool.limited_by}" if pool.resource else "")
@@ -182,12 +124,12 @@ def _render_pools(result: WhatIfResult) -> str:
     return table + "".join(f'<p style="max-width:36em">{render_message(note)}.</p>' for note in notes)
 
 
-def _render_capacity(result: WhatIfResult, baseline: WhatIfResult, show_bars: bool) -> str:
+def _render_capacity(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
     if not result.resources:
         return ""
     baseline_resources = {(resource.subject, resource.resource): resource for resource in baseline.resources}
     axis_range = (0.0, MOST_YEARS)
-    horizon = result.horizon / 86_400 / DAYS  # seconds to years
+    horizon = result.conditions.horizon_s / 86_400 / DAYS  # seconds to years
     rows: list[tuple[str | Cell, ...]] = []
     for resource in result.resources[:_MAX_RESOURCE_ROWS]:
         previous = baseline_resources.get((resource.subject, resource.resource))
@@ -206,42 +148,32 @@ def _render_capacity(result: WhatIfResult, baseline: WhatIfResult, show_bars: bo
             (
                 f"{resource.subject}, {resource.resource}",
                 time_left,
-                *_make_bar_cells(bar, show_bars),
+                _to_cell(bar),
                 share(resource.within_horizon),
             )
         )
     headings = [
         "resource",
         "runs out in",
-        *([f"0 to {MOST_YEARS:.0f} years"] if show_bars else []),
-        f"risk within {span(result.horizon)}",
+        f"0 to {MOST_YEARS:.0f} years",
+        f"risk within {span(result.conditions.horizon_s)}",
     ]
     return html_table("meshlab-room", "Time until resources run out", headings, rows)
 
 
-def _render_latency(result: WhatIfResult, baseline: WhatIfResult, show_bars: bool) -> str:
-    if not result.requests:
-        return ""
-    baseline_latencies = {latency.request: latency for latency in baseline.requests}
+def _render_latency(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
+    baseline_latencies = {latency.request: latency for latency in baseline.measure_latencies(REQUESTS)}
     rows: list[tuple[str | Cell, ...]] = []
-    for latency in result.requests:
-        bar = _make_bar_cells(
-            _render_latency_bar(latency, baseline_latencies.get(latency.request)), show_bars
-        )
+    for latency in result.measure_latencies(REQUESTS):
+        bar = _to_cell(_render_latency_bar(latency, baseline_latencies.get(latency.request)))
         cause = f"✖ {latency.saturated} saturated" if latency.saturated else latency.dominant
         if latency.failing and not latency.saturated:
-            cause = f"✖ {format_failure_share(latency.failing)} fail"
+            cause = f"✖ {format_failed_share(latency.failing)} fail"
         rows.append(
-            (latency.request, milliseconds(latency.p50.value), milliseconds(latency.p99.value), *bar, cause)
+            (latency.request, milliseconds(latency.p50.value), milliseconds(latency.p99.value), bar, cause)
         )
-    headings = [
-        "request",
-        "p50",
-        "p99",
-        *(["p50 to p99: 1 to 1,000 ms"] if show_bars else []),
-        "largest contributor",
-    ]
-    return html_table("meshlab-requests", "Request latency", headings, rows)
+    headings = ["request", "p50", "p99", "p50 to p99: 1 to 1,000 ms", "largest contributor"]
+    return html_table("meshlab-requests", "Request latency", headings, rows) if rows else ""
 
 
 def _render_latency_bar(latency: Latency, previous: Latency | None) -> str:
@@ -257,7 +189,7 @@ def _render_latency_bar(latency: Latency, previous: Latency | None) -> str:
     )
 
 
-def _render_availability(result: WhatIfResult, baseline: WhatIfResult, show_bars: bool) -> str:
+def _render_availability(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
     rows: list[tuple[str | Cell, ...]] = []
     services = list(result.services.items())
     caption = "Expected downtime"
@@ -278,19 +210,19 @@ def _render_availability(result: WhatIfResult, baseline: WhatIfResult, show_bars
         )
         main_cause = " and ".join(service.cut_sets[0].events) if service.cut_sets else ""
         downtime = minutes_between(low, service.downtime_minutes_per_year, high)
-        rows.append((name, downtime, *_make_bar_cells(bar, show_bars), main_cause))
-    headings = ["service", "downtime per year", *(["0.1 to 1,000 min"] if show_bars else []), "main cause"]
+        rows.append((name, downtime, _to_cell(bar), main_cause))
+    headings = ["service", "downtime per year", "0.1 to 1,000 min", "main cause"]
     return html_table("meshlab-downtime", caption, headings, rows) if rows else ""
 
 
-def _render_cost(result: WhatIfResult, baseline: WhatIfResult) -> str:
-    difference = result.total.monthly.mid - baseline.total.monthly.mid
+def _render_cost(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
+    difference = result.cost.monthly.mid - baseline.cost.monthly.mid
     change = (
         f"{'+' if difference > 0 else '−'}{money(abs(difference))}" if abs(difference) >= 0.5 else "unchanged"
     )
-    rows = [("total", least(result.total), change)]
+    rows = [("total", least(result.cost), change)]
     return html_table("meshlab-cost", "Monthly cost", ["item", "USD", "change"], rows)
 
 
-def _make_bar_cells(bar: str, show_bars: bool) -> list[Cell]:
-    return [Cell(markup=bar, style="vertical-align:middle")] if show_bars else []
+def _to_cell(bar: str) -> Cell:
+    return Cell(markup=bar, style="vertical-align:middle")

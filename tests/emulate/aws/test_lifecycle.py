@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import UTC, datetime
 from typing import Any
 
 from fakes.awslab import AwsLab, expect_error_code
@@ -99,7 +98,7 @@ def test_states_can_be_filtered(make_lab: Callable[..., AwsLab]) -> None:
     assert (list_in_state("pending"), list_in_state("running")) == ([], [instance])
 
 
-def test_zone_failure_impairs_instances_and_launches(lab: AwsLab) -> None:
+def test_an_impaired_instance_fails_its_status_check(lab: AwsLab) -> None:
     net = lab.create_network()
     ec2 = lab.ec2
     instance = lab.launch(net)
@@ -110,25 +109,8 @@ def test_zone_failure_impairs_instances_and_launches(lab: AwsLab) -> None:
         return str(statuses[0]["SystemStatus"]["Status"])
 
     assert status() == "ok"
-    assert lab.cloud.fail_zone("us-east-1a") == [instance]
+    lab.cloud.instances.impair(instance)
     assert status() == "impaired"
-    another = net.launch(PrivateIpAddress="10.20.1.12")
-    assert expect_error_code(ec2.run_instances, **another) == "InsufficientInstanceCapacity"
-    lab.cloud.restore_zone("us-east-1a")
-    assert status() == "ok"
-    lab.cloud.impair(instance)
-    assert status() == "impaired"
-
-
-def test_scheduled_events_are_described(lab: AwsLab) -> None:
-    instance = lab.launch(lab.create_network())
-    lab.wait_for_state(instance, "running")
-    lab.cloud.instances.schedule_event(instance, "instance-retirement", datetime(2027, 1, 2, tzinfo=UTC))
-    response = lab.ec2.describe_instance_status(
-        Filters=[{"Name": "event.code", "Values": ["instance-retirement"]}]
-    )
-    event = response["InstanceStatuses"][0]["Events"][0]
-    assert (event["Code"], event["NotBefore"]) == ("instance-retirement", datetime(2027, 1, 2, tzinfo=UTC))
 
 
 def test_callback_error_is_recorded_and_not_fatal(make_lab: Callable[..., AwsLab]) -> None:

@@ -15,7 +15,7 @@ import pytest
 import typer.main
 from typer.testing import CliRunner
 
-from meshlab import cli
+from meshlab.commands import cli
 from meshlab.commands.emulate import EtcdMemberFault, app
 from meshlab.emulate.control import SupervisorClient
 from meshlab.emulate.faults.injector import COMPONENT_FAULTS, ClusterFaultInjector

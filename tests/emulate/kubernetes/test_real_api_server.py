@@ -24,7 +24,7 @@ from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.talos import pki as machine_pki
 from meshlab.emulate.talos.hooks import ClusterHooks
 from meshlab.emulate.talos.machine import Machine
-from meshlab.parameters import Parameters
+from meshlab.simulate.parameters import Parameters
 from support.addresses import network
 from support.clock import WAIT_TIMEOUT_S
 from support.needs import format_skip_reason

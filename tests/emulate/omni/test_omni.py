@@ -7,6 +7,7 @@ import json
 import threading
 import time
 from collections.abc import Iterator
+from contextlib import nullcontext
 from dataclasses import replace
 from datetime import date, timedelta
 from pathlib import Path
@@ -206,6 +207,31 @@ def test_bad_credentials_and_resources_are_rejected(tmp_path: Path) -> None:
                 with pytest.raises(OmniError, match=message) as rejected:
                     await call(clusters.sync, env.client, changes, wait_for_cleanup)
                 assert rejected.value.code == "INVALID_ARGUMENT"
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize(
+    ("release", "changes", "is_accepted"),
+    [
+        ("v1.12.4", {"talos_version": "1.13.9", "kubernetes_version": "1.36.3"}, True),
+        ("v1.13.0", {"talos_version": "1.13.9", "kubernetes_version": "1.36.3"}, False),
+        ("v1.13.0", {"talos_version": "1.13.9"}, True),
+        ("v1.13.0", {"features": {"disk_encryption": True}}, False),
+    ],
+)
+def test_a_cluster_takes_only_the_updates_that_omni_allows(
+    release: str, changes: dict[str, Any], is_accepted: bool, tmp_path: Path
+) -> None:
+    versions = {"talos_version": "1.13.8", "kubernetes_version": "1.35.1"}
+
+    async def scenario() -> None:
+        async with start_omni_site(tmp_path, 44) as env:
+            env.omni.set_version(release)
+            await call(env.client.create, types.CLUSTER, "lab", types.CLUSTER.spec_class(**versions))
+            cluster = await call(env.client.get, types.CLUSTER, "lab")
+            with nullcontext() if is_accepted else pytest.raises(OmniError, match=r"same time|encryption"):
+                await call(env.client.update, cluster, types.CLUSTER.spec_class(**versions | changes))
 
     asyncio.run(scenario())
 

@@ -62,8 +62,8 @@ def test_manifest_commands_are_valid(role: str) -> None:
         image = find_image(container["image"])
         assert image is not None
         assert check_command(container) is None
-        if "lifecycle" in container:
-            require_program(image, container["lifecycle"]["preStop"]["exec"]["command"][0])
+        if hook := container["lifecycle"]["preStop"].get("exec"):
+            require_program(image, hook["command"][0])
 
 
 @pytest.mark.parametrize("role", sorted(CHAINS))
@@ -93,7 +93,7 @@ def test_probes_of_earlier_releases_still_run(role: str, age_s: float) -> None:
 
 @pytest.mark.parametrize("shell", ["sh", "busybox sh"])
 @pytest.mark.parametrize("role", ["solana", "tron"])
-def test_readiness_probe_agrees_with_a_real_shell(shell: str, role: str) -> None:
+def test_readiness_probe_agrees_with_a_real_shell(tmp_path, shell: str, role: str) -> None:
     name, *options = shell.split()
     if not needs.find_program("jq"):
         needs.skip("jq")
@@ -103,10 +103,11 @@ def test_readiness_probe_agrees_with_a_real_shell(shell: str, role: str) -> None
     for reply in ("", "{}", "<html>"):
         nodes.append(FakeChainNode(0))
         nodes[-1].reply = reply
-    argv = [str(program), *options, "-c", f"curl() {{ cat; }}; {command[-1]}"]
-    runs = [
-        subprocess.run(argv, input=node.reply, text=True, capture_output=True, check=False) for node in nodes
-    ]
+    runs = []
+    for index, node in enumerate(nodes):
+        script = command[-1].replace("/tmp/", f"{tmp_path}/{index}-")  # Each is a container's first probe.
+        argv = [str(program), *options, "-c", f"curl() {{ cat; }}; {script}"]
+        runs.append(subprocess.run(argv, input=node.reply, text=True, capture_output=True, check=False))
     assert [run.returncode for run in runs] == [0, 0, 1, 1, 1, 1, 1]
     assert re.search(r"\b5\d\d s", runs[2].stdout)
     for node, run in zip(nodes, runs, strict=True):

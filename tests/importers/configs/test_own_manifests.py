@@ -14,8 +14,9 @@ from meshlab.importers import import_design
 from meshlab.model.chains.replicas import get_pod_limit, list_containers, list_replicas
 from meshlab.model.platform.budgets import find_budget
 from meshlab.model.spec import dump, parse
-from meshlab.provision.export.files import KUBERNETES_FILE, export_files
+from meshlab.provision.export.files import KUBERNETES_FILE
 from meshlab.provision.systems.omni.exporting import OMNI_TEMPLATE_FILE
+from support.exports import export_files
 
 BUDGETS = [None, None, {"max-unavailable": 1}, {"min-available": "50%"}, {"max-unavailable": "67%"}]
 TOLERATIONS = [[], ["dedicated=chains:NoSchedule"], ["gpu", "slow:NoExecute"]]

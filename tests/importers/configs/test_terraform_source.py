@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from meshlab.base.errors import InputError
 from meshlab.importers import import_design
 from meshlab.model import components as c
-from meshlab.model.errors import InputError
 
 NETWORK = """
 variable "zones" { type = list(string) }

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.importers import import_design
 from meshlab.live.target import Target
 from meshlab.model import InputError

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from meshlab.base.errors import InputError
 from meshlab.importers import import_design
 from meshlab.model.components import LoadBalancer
-from meshlab.model.errors import InputError
 from meshlab.review import review
 from support.imported_diagrams import find_gap_fields, get_roles, import_diagram
 

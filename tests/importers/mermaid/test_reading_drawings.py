@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from meshlab.base.errors import InputError
 from meshlab.importers.mermaid import Edge, read
-from meshlab.model.errors import InputError
 from support.clock import WAIT_TIMEOUT_S
 
 

@@ -21,7 +21,7 @@ from meshlab.incident.cases import NO_FAULT, find_cases, load_case
 from meshlab.incident.pipeline import analyse_recording
 from meshlab.incident.rank.combined import explain_incident
 from meshlab.model.spec import load
-from meshlab.parameters import Parameters
+from meshlab.simulate.parameters import Parameters
 from support.needs import format_skip_reason
 
 KLOG = re.compile(r"(?m)(?<=^[IWE])\d{4} \d\d:\d\d:\d\d")

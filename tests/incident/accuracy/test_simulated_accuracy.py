@@ -15,6 +15,7 @@ import pytest
 from diagnosis_scores import DiagnosisScore, compute_top_k_accuracy, format_accuracy_table, score_ranking
 from simulated_recordings import simulate_recording
 
+from meshlab.capacity.explore.dimensions import DIMENSIONS
 from meshlab.incident.advise.recorded_causes import serialize_explanation
 from meshlab.incident.cases import NO_FAULT, KnownCause
 from meshlab.incident.rank.fault_ids import get_fault_id
@@ -25,7 +26,6 @@ from meshlab.incident.rank.simulation.pairs import get_fault_machines
 from meshlab.incident.rank.simulation.window import with_parts
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.spec import dump, parse, reference
-from meshlab.planning.explore.dimensions import DIMENSIONS
 
 INCIDENTS = int(os.environ.get("MESHLAB_INCIDENTS", "15"))
 SEED = int(os.environ.get("MESHLAB_SEED", "0"))

@@ -19,12 +19,12 @@ import pytest
 
 from meshlab.api.live.metrics import fetch_metrics
 from meshlab.emulate.network.ports import free_port
+from meshlab.importers.snapshot import Snapshot
 from meshlab.incident.collect.collection import CollectedEvidence, FetchOutcome, collect
 from meshlab.incident.collect.collectors import prometheus
 from meshlab.incident.collect.collectors.interface import LiveSources
 from meshlab.incident.pipeline import analyse_files
 from meshlab.model import Topology
-from meshlab.model.snapshot import Snapshot
 from meshlab.prometheus.client import Prometheus
 from meshlab.prometheus.transport import PrometheusError
 from meshlab.validation.etcd.group import EtcdProcesses

@@ -6,10 +6,10 @@ import json
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+from meshlab.importers.snapshot import Coverage, Health, Snapshot, kubernetes_record, system_record
+from meshlab.importers.snapshot.kinds import KUBERNETES_KINDS
+from meshlab.importers.snapshot.storage import save_snapshot
 from meshlab.incident.pipeline import analyse_files
-from meshlab.model.snapshot import Coverage, Health, Snapshot, kubernetes_record, system_record
-from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
-from meshlab.model.snapshot.storage import save_snapshot
 
 NOW = datetime(2026, 5, 4, 12, tzinfo=UTC)
 PORT = 8080

@@ -8,9 +8,9 @@ import pytest
 from small_shop import Shop, ago, condition
 
 from meshlab.commands.incidents.overview import render_overview
+from meshlab.importers.snapshot import Health, system_record
 from meshlab.incident.pipeline import analyse_files
 from meshlab.model import InputError
-from meshlab.model.snapshot import Health, system_record
 
 CART = "Pod shop/cart-5d9c7b6f48-k2m4x"
 WEB = "Pod shop/web-5d9c7b6f48-k2m4x"

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
+from meshlab.importers.snapshot import kubernetes_record
+from meshlab.importers.snapshot.files.kubectl import parse_export
 from meshlab.incident.pipeline import analyse_files
-from meshlab.model.snapshot import kubernetes_record
-from meshlab.model.snapshot.files.kubectl import parse_objects
 
 PODS = """NAME                    READY   STATUS    RESTARTS   AGE
 web-5d9c7b6f48-k2m4x    1/1     Running   0          9m
@@ -104,7 +104,7 @@ def test_restarts_in_a_table(triage, row, fails):
 def test_quota_in_both_printed_forms():
     table = "NAME   AGE   REQUEST         LIMIT\nfew    9m    services: 2/2   \n"
     for text in (QUOTA, table):
-        (quota,) = parse_objects(text, "quota.txt")
+        (quota,) = parse_export(text, "quota.txt").records
         assert (quota.status["used"], quota.status["hard"]) == ({"services": "2"}, {"services": "2"})
 
 
@@ -132,6 +132,6 @@ def test_internal_layout_of_old_dumps():
     spec = {"NodeSelector": {"Zone": "a"}, "Containers": [{"Env": [{"Name": "A", "Value": "hunter2"}]}]}
     item = {"name": "web", "namespace": "shop", "uid": "1", "Spec": spec, "Status": status}
     document = {"selfLink": "/api/v1/namespaces/shop/pods", "resourceVersion": "9", "Items": [item]}
-    (pod,) = parse_objects(json.dumps(document), "pods.json")
+    (pod,) = parse_export(json.dumps(document), "pods.json").records
     assert (pod.key, pod.health.state, pod.status["podIP"]) == (("Pod", "shop", "web"), "up", "10.244.0.3")
     assert pod.get("spec", "nodeSelector") == {"Zone": "a"} and "hunter2" not in str(pod.data)

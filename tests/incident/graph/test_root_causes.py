@@ -8,9 +8,9 @@ import pytest
 from small_shop import NOW, PORT, Shop, ago, condition
 
 from meshlab.commands.incidents.overview import render_overview
+from meshlab.importers.snapshot import Health, system_record
 from meshlab.incident.graph.needed_logs import ContainerLog, MachineLog, list_needed_logs
 from meshlab.model import Topology
-from meshlab.model.snapshot import Health, system_record
 
 CART = "Pod shop/cart-5d9c7b6f48-k2m4x"
 REFUSED = f"ERROR cannot load the cart: dial tcp 10.96.0.21:{PORT}: connect: connection refused"

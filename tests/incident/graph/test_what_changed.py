@@ -10,9 +10,9 @@ import pytest
 from small_shop import Shop, ago
 
 import meshlab
-from meshlab.model.snapshot import Snapshot
-from meshlab.model.snapshot.changes.history import list_history
-from meshlab.model.snapshot.storage import RECORDS, save_snapshot
+from meshlab.importers.snapshot import Snapshot
+from meshlab.importers.snapshot.changes.history import list_history
+from meshlab.importers.snapshot.storage import RECORDS, save_snapshot
 
 REVISION = "deployment.kubernetes.io/revision"
 

@@ -21,7 +21,7 @@ from meshlab.incident.parse.parsers import containers, etcd, vault
 from meshlab.incident.parse.parsers.classifier import MessageClassifier
 from meshlab.incident.parse.parsers.containers import ContainerParser
 from meshlab.incident.parse.parsers.etcd import EtcdParser
-from meshlab.incident.parse.parsers.interface import IDENTITY_FIELDS, NO_FIELDS, LogRecord, Reader
+from meshlab.incident.parse.parsers.interface import IDENTITY_FIELDS, NO_FIELDS, LogParser, LogRecord
 from meshlab.incident.parse.parsers.kubernetes import KubernetesParser, messages
 from meshlab.incident.parse.parsers.shapes import SIGNIFICANT_DIGIT_TOKENS, ShapeCache, mask_variable_parts
 from meshlab.incident.parse.parsers.table import READERS
@@ -75,7 +75,7 @@ LINES = (
 )
 
 
-def parse_fast(reader: Reader, first: str, line: str = "") -> LogRecord | None:
+def parse_fast(reader: LogParser, first: str, line: str = "") -> LogRecord | None:
     """Return the fast-path record of `line`, after the cache has seen `first`."""
     matches = ShapeCache([reader.detect_shape]).match_block(
         LineBlock(f"{first}\n{line or first}".encode(), 1, 0, False)
@@ -97,7 +97,7 @@ def parse_fast(reader: Reader, first: str, line: str = "") -> LogRecord | None:
     )
 
 
-def parse_fully(reader: Reader, text: str) -> LogRecord | None:
+def parse_fully(reader: LogParser, text: str) -> LogRecord | None:
     if text[:1] != "{":
         return reader.parse_line(text)
     try:
@@ -116,7 +116,7 @@ def assert_records_agree(fast_record: LogRecord, full_record: LogRecord | None) 
 @pytest.mark.parametrize(
     ("reader", "line"), LINES, ids=[f"{parser.name}-{index}" for index, (parser, _) in enumerate(LINES)]
 )
-def test_routine_lines_take_fast_path(reader: Reader, line: str) -> None:
+def test_routine_lines_take_fast_path(reader: LogParser, line: str) -> None:
     fast_record = parse_fast(reader, line)
     assert fast_record is not None
     assert_records_agree(fast_record, parse_fully(reader, line))
@@ -131,7 +131,7 @@ def test_routine_lines_take_fast_path(reader: Reader, line: str) -> None:
         (VaultParser(), VAULT[0].replace("lease_id=", "error=")),
     ],
 )
-def test_identity_and_error_lines_need_full_parse(reader: Reader, line: str) -> None:
+def test_identity_and_error_lines_need_full_parse(reader: LogParser, line: str) -> None:
     assert reader.detect_shape(line) is None
 
 
@@ -140,7 +140,7 @@ def test_identity_and_error_lines_need_full_parse(reader: Reader, line: str) -> 
     st.sampled_from((EtcdParser(), KubernetesParser(), VaultParser(), TalosParser(), ContainerParser())),
     corrupted_lines([line for _, line in LINES]),
 )
-def test_fast_path_agrees_on_corrupted_lines(reader: Reader, line: str) -> None:
+def test_fast_path_agrees_on_corrupted_lines(reader: LogParser, line: str) -> None:
     line = line.replace("\n", " ")  # keep it a single line
     if fast_record := parse_fast(reader, line):
         assert_records_agree(fast_record, parse_fully(reader, line))
@@ -167,7 +167,7 @@ LINES_WITH_NUMBERS = (
 
 @settings(max_examples=300)
 @given(st.sampled_from(LINES_WITH_NUMBERS), st.data())
-def test_shape_applies_to_lines_with_other_digits(case: tuple[Reader, str], data: st.DataObject) -> None:
+def test_shape_applies_to_lines_with_other_digits(case: tuple[LogParser, str], data: st.DataObject) -> None:
     reader, first = case
     other = re.sub(r"\d", lambda _: data.draw(st.sampled_from("0123456789")), first)
     if fast_record := parse_fast(reader, first, other):

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 
 from meshlab.incident.parse.located import LineCounts, LocatedRecord
 from meshlab.incident.parse.parsers.etcd import EtcdParser
-from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, Reader
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord
 from meshlab.incident.parse.records import FileParser
 
 ELECTION = "2026-02-11 10:33:15.822471 I | raft: 3b9c6f21d07e5a84 became leader at term 42"
@@ -23,7 +23,7 @@ class AcceptAllParser(LogParser):
     def __init__(self) -> None:
         self._lines = 0
 
-    def for_new_file(self) -> Reader:
+    def for_new_file(self) -> LogParser:
         return AcceptAllParser()
 
     def parse_line(self, text: str) -> LogRecord | None:

@@ -17,6 +17,7 @@ from fakes.probe_samples import (
     record_with_overrides,
     sample_probe,
 )
+from meshlab.capacity.advise.escalation import DATA_OWNER, KEY_HOLDERS, OPERATOR
 from meshlab.incident.advise.condition import (
     DEAD_VOTER,
     ClusterCondition,
@@ -28,7 +29,6 @@ from meshlab.incident.collect.observe.timeline_builder import samples_to_timelin
 from meshlab.incident.current_state import infer_state_from_samples, is_probing_complete, read_final_state
 from meshlab.incident.pipeline import analyse_files
 from meshlab.model import Topology
-from meshlab.planning.advise.escalation import DATA_OWNER, KEY_HOLDERS, OPERATOR
 
 VOTER_IDS = [IDS[name] for name in MASTERS]
 

@@ -13,8 +13,8 @@ from meshlab.incident.pipeline import analyse_files, analyse_recording
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.model import InputError, Topology
 from meshlab.model.spec import data_file
-from meshlab.simulate import load_scenario, parse_scenario
 from meshlab.simulate.scenario.dump import dump_scenario
+from meshlab.simulate.scenario.file import load_scenario, parse_scenario
 
 MACHINE_LOST = KnownCause("machine-lost", ("master-1",))
 

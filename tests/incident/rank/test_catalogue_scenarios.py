@@ -8,10 +8,12 @@ from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.rank.fault_ids import classify_fault, get_fault_id
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.model import State, Topology
-from meshlab.simulate import Scenario, parse_scenario, simulate
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.file import parse_scenario
 from meshlab.simulate.scenario.kinds.maintenance import MaintenanceKind
 from meshlab.simulate.scenario.kinds.requests import RequestFaultKind
 from meshlab.simulate.scenario.kinds.table import KINDS
+from meshlab.simulate.scenario.scenario import Scenario
 
 
 def build_scenario(steps: tuple[str, ...], cluster: Topology) -> Scenario:

@@ -30,12 +30,13 @@ from meshlab.incident.collect.observe.timeline_builder import samples_to_timelin
 from meshlab.incident.pipeline import analyse_files, analyse_recording, read_incident
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.incident.rank.combined import _merge_duplicates, explain_incident
-from meshlab.incident.record import Incident, build_incident_from_samples
+from meshlab.incident.record import Incident
 from meshlab.incident.report.episode.recorded_actions import recommend_actions
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.report.quotes import CHANGED, read_quotes
 from meshlab.incident.store.events import iter_events
 from meshlab.model import InputError, Topology
+from support.sample_incidents import build_incident_from_samples
 
 pytestmark = pytest.mark.usefixtures("shared_simulations")
 

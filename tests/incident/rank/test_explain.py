@@ -15,6 +15,7 @@ from fakes.probe_samples import (
     record_leader_failure,
     sample_probe,
 )
+from meshlab.base.reporting.blocks import Table
 from meshlab.incident.advise import condition
 from meshlab.incident.collect.observe.margin import compute_quorum_margins
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
@@ -25,10 +26,8 @@ from meshlab.incident.rank.simulation.window import without_stalls
 from meshlab.incident.report.episode.recorded import list_ranking_sections
 from meshlab.incident.report.formatting import UNKNOWN_CAUSE, answer_line
 from meshlab.model import Interval, State, Timeline
-from meshlab.parameters import Parameters
-from meshlab.reporting.blocks import Table
+from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.scenario.kinds.table import KINDS
-from meshlab.views import tables
 
 
 @pytest.fixture(scope="module")
@@ -279,7 +278,6 @@ def test_unexplained_outage_is_an_unknown_cause(cluster, outages):
     assert UNKNOWN_CAUSE in answer_line(result)
     table = list_ranking_sections(result)[0].blocks[0]
     assert isinstance(table, Table) and table.rows[-1][0] == UNKNOWN_CAUSE
-    assert UNKNOWN_CAUSE in tables.causes(result).index
 
 
 @pytest.mark.long

@@ -13,7 +13,7 @@ from meshlab.incident.rank.simulation.explain import Cause, Explanation, explain
 from meshlab.incident.rank.simulation.reasons import Reasons
 from meshlab.incident.report.formatting import ALL_SILENT, answer_line
 from meshlab.model import Event, InputError, Interval, State, Timeline
-from meshlab.simulate import Fault, Scenario
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 pytestmark = pytest.mark.usefixtures("shared_simulations")
 

@@ -15,7 +15,7 @@ from fakes.probe_samples import (
 from meshlab import reference
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.rank.simulation.replay import replay
-from meshlab.simulate import Fault, Scenario
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 FAULT_S = 10.0
 ELECTION_S = 1.2

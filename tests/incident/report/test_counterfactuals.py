@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from meshlab.base.reporting.blocks import Statement
+from meshlab.capacity.explore.chains.steps import list_one_step_changes
+from meshlab.capacity.explore.dimensions import DIMENSIONS
 from meshlab.incident.rank.simulation.candidates import NOTHING, candidates
 from meshlab.incident.report.counterfactuals import evaluate
 from meshlab.incident.report.savings import build_section
-from meshlab.planning.explore.chains.steps import list_one_step_changes
-from meshlab.planning.explore.dimensions import DIMENSIONS
-from meshlab.reporting.blocks import Statement
-from meshlab.simulate import Fault, Scenario
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 
 def make_scenario(*faults, horizon_s=120.0):

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from meshlab.base.reporting.blocks import Statement
 from meshlab.incident.cases import KnownCause, save_case
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.capture import Capture
@@ -29,8 +30,7 @@ from meshlab.incident.report.timeline import build_timeline
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.spec import reference
-from meshlab.reporting.blocks import Statement
-from meshlab.simulate import load_scenario
+from meshlab.simulate.scenario.file import load_scenario
 from support.log_reports import build_log_report, get_blocks
 
 LogAnalyser = Callable[..., PipelineResult]

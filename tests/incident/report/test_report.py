@@ -18,6 +18,7 @@ from fakes.probe_samples import (
     sample_probe,
     write_leader_failure,
 )
+from meshlab.base.reporting.blocks import Section, Statement, Table
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.observe.margin import compute_quorum_margins
 from meshlab.incident.pipeline import analyse_recording
@@ -25,7 +26,6 @@ from meshlab.incident.post_mortem import post_mortem
 from meshlab.incident.rank.fault_ids import classify_fault
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.simulation.replay import Outage
-from meshlab.incident.record import build_incident_from_samples
 from meshlab.incident.report.blocks import REPLAY, Page, make_anchor
 from meshlab.incident.report.counterfactuals import CHANGES, SPEC_CHANGES, Counterfactual
 from meshlab.incident.report.document import build_report
@@ -42,10 +42,10 @@ from meshlab.incident.report.savings import list_preventive_actions
 from meshlab.incident.report.timeline import build_timeline
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import Estimate, Interval, State, Timeline
-from meshlab.parameters import Parameters
-from meshlab.reporting.blocks import Section, Statement, Table
-from meshlab.views.plots.report_figures import write_report
+from meshlab.simulate.parameters import Parameters
 from support.log_reports import get_blocks
+from support.report_files import write_report
+from support.sample_incidents import build_incident_from_samples
 
 pytestmark = pytest.mark.usefixtures("shared_simulations")
 
@@ -296,7 +296,7 @@ def test_uncollected_evidence_is_listed(text):
 def test_counterfactuals_are_included(analysis):
     (other,) = (
         counterfactual
-        for counterfactual in analysis.report.tried
+        for counterfactual in analysis.report.facts.counterfactuals
         if counterfactual.chance and counterfactual.service == "etcd"
     )
     assert other.was > other.would == 0
@@ -332,7 +332,6 @@ def test_margin_measures_time_at_each_tolerance(cluster):
 
 
 def test_output_files_share_a_folder(files):
-    assert files.timeline.read_bytes().startswith(b"\x89PNG")
     assert "(./report-figure.png)" in files.markdown.read_text()
     assert files.markdown.with_name("report-figure.png").read_bytes().startswith(b"\x89PNG")
     assert (files.html.stat().st_size) < 2_000_000

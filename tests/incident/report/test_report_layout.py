@@ -17,11 +17,11 @@ from fakes.sample_evidence import write_evidence
 from meshlab.incident.pipeline import analyse_files, analyse_recording
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.model import Topology
-from meshlab.parameters import Parameters
-from meshlab.views.plots.report_figures import write_report
+from meshlab.simulate.parameters import Parameters
 from support import needs
 from support.busy_incident import write_busy_incident
 from support.clock import WAIT_TIMEOUT_S
+from support.report_files import write_report
 
 matplotlib.use("Agg")
 pytestmark = [pytest.mark.browser, pytest.mark.long, pytest.mark.usefixtures("shared_simulations")]

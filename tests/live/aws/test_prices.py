@@ -13,11 +13,11 @@ import boto3
 import pytest
 
 import meshlab
+from meshlab.base.errors import LiveError
+from meshlab.capacity.cost import monthly_cost
 from meshlab.live.aws.prices import fetch_prices
 from meshlab.live.aws.session import AwsSession
-from meshlab.model.errors import LiveError
 from meshlab.model.spec import reference
-from meshlab.planning import monthly_cost
 
 PRICES = {"m6i.xlarge": "0.2000000000", "gp3": "0.0850000000", "io2": "0.1300000000"}
 

@@ -22,7 +22,7 @@ from uuid import uuid4
 import pytest
 from typer.testing import CliRunner
 
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.live.omni import clusters
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.client import OmniClient
@@ -178,7 +178,7 @@ def test_bringup_leaves_no_drift(site: Site) -> None:
 def test_talos_upgrade(site: Site) -> None:
     newer = site.spec(talos=1)
     run = site.run(plan_upgrade(newer, site.target, "talos"), newer)
-    assert run.results()["omni/talos-upgraded"]["machines"] == len(site.machine_ids)
+    assert run.results()["omni/talos-upgraded"]["machines"] == len(newer.control_plane)
     assert site.versions(newer) == ({f"v{site.talos[1]}"}, {f"v{site.kubernetes[0]}"})
     assert plan_upgrade(newer, site.target, "talos").empty
 

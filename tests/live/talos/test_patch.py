@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 from pathlib import Path
 
@@ -79,7 +80,8 @@ def test_talosctl_rejects_the_same_patches(name: str, talos: str, tmp_path: Path
 @pytest.mark.long
 @pytest.mark.parametrize("example", ["colocation.yaml", "cilium.yaml"])
 def test_talosctl_accepts_the_examples(example: str, talos: str, tmp_path: Path) -> None:
-    (tmp_path / example).write_text(data_file(f"examples/{example}").read_text().replace("v1.13.9", talos))
+    text = data_file(f"examples/{example}").read_text()
+    (tmp_path / example).write_text(re.sub(r"\btalos: v[\d.]+", f"talos: {talos}", text))
     (tmp_path / "cilium-manifests.yaml").write_text("kind: DaemonSet\n")
     cluster, target = load(tmp_path / example), make_fast_target(tmp_path / "state")
     step = plan_bringup(cluster, target, compare_live=False)[f"talos/{cluster.machines[0].name}-config"]

@@ -32,10 +32,8 @@ def keys(servers: VaultSite, tmp_path_factory: pytest.TempPathFactory) -> InitKe
 
 def test_three_servers_become_three_voters(servers: VaultSite, keys: InitKeys) -> None:
     with servers.client(0, keys.root_token) as client:
-        peers = until(client.raft_peers)
         until(lambda: (state := client.autopilot()).healthy and state.failure_tolerance == 1)
-    assert sorted(peer.node for peer in peers) == ["vault-0", "vault-1", "vault-2"]
-    assert all(peer.voter for peer in peers)
+        assert client.autopilot().voters == ("vault-0", "vault-1", "vault-2")
 
 
 def test_one_active_and_two_standbys(servers: VaultSite, keys: InitKeys) -> None:

@@ -8,9 +8,10 @@ from dataclasses import replace
 import pytest
 
 from meshlab.model import Disk, InputError, MeshlabError, RaftGroup, Topology, Workload
-from meshlab.model.scheduling import Loss, n_plus_one, place, survives
+from meshlab.model.scheduling import Loss, place
 from meshlab.model.scheduling.requests import pod_requests
 from meshlab.model.spec import dump, parse
+from support.losses import n_plus_one, survives
 
 SPEC = """\
 meshlab: v1

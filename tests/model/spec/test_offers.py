@@ -4,7 +4,7 @@ import pytest
 
 import meshlab
 from fakes.fake_operations import make_fast_target
-from meshlab.planning.cost.offers import build_machine, list_offers
+from meshlab.capacity.cost.offers import build_machine, list_offers
 from meshlab.provision.bringup import plan_bringup
 from support.hosted import LARGE, add_candidate, build_hosted_cluster, with_offers
 

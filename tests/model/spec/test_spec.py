@@ -15,8 +15,8 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from ruamel.yaml import YAML
 
+from meshlab.base.parsing import parse_yaml, strip_positions
 from meshlab.model import InputError, Topology
-from meshlab.model.parsing import parse_yaml, strip_positions
 from meshlab.model.spec import data_file, dump, load, parse, reference
 from meshlab.model.spec.schemas.cluster import json_schema
 from meshlab.model.spec.writing.block_layout import iter_block_lines
@@ -93,9 +93,7 @@ def test_endpoint_filter_must_be_cidr() -> None:
 def test_published_schema_is_up_to_date() -> None:
     published = json.loads((PROJECT / "docs" / "spec.schema.json").read_text(encoding="utf-8"))
 
-    assert published == json_schema(), (
-        "run `python -m meshlab.model.spec.schemas.cluster > docs/spec.schema.json`"
-    )
+    assert published == json_schema(), "run `python scripts/references.py`"
 
 
 def schema_errors(text: str) -> list[str]:

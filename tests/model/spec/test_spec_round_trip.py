@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
+from meshlab.base.distribution import Distribution
 from meshlab.model import Topology
 from meshlab.model.components import Reliability
-from meshlab.model.distribution import Distribution
 from meshlab.model.spec import dump, parse, reference
 
 pytestmark = pytest.mark.parametrize("compact", [False, True])

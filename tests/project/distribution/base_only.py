@@ -71,7 +71,7 @@ def hide(hidden: set[str]) -> None:
 
 def run(arguments: list[str]) -> tuple[int, str, str]:
     """Return a command's exit code, stdout and stderr. An exception yields code 1 and a traceback."""
-    from meshlab import cli
+    from meshlab.commands import cli
 
     out = io.StringIO()
     err = io.StringIO()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import json
 import re
 import subprocess
@@ -49,16 +48,14 @@ def test_sbom_matches_installed_dependencies(
     sbom: dict[str, Any],
 ) -> None:
     """Installed metadata is an independent reference, since the SBOM is built from the lock files."""
-    extras = set(PROJECT["optional-dependencies"]) - {"dev", "compare"}
-    if importlib.util.find_spec("pyganak") is None:
-        extras.remove("counting")
+    extras = set(PROJECT["optional-dependencies"]) - {"dev"}
     listed = {component["name"]: component for component in sbom["components"]}
     installed = resolve_distributions(extras) - {"meshlab"}
     assert installed - set(listed) == set()
     conditional = {
         name for name, component in listed.items() if "meshlab:marker" in _get_property_names(component)
     }
-    assert set(listed) - installed <= conditional | ({"pyganak"} if "counting" not in extras else set())
+    assert set(listed) - installed <= conditional
 
 
 def test_scope_separates_base_from_extras(sbom: dict[str, Any]) -> None:
@@ -71,7 +68,7 @@ def test_scope_separates_base_from_extras(sbom: dict[str, Any]) -> None:
 
 
 def test_versions_and_hashes_match_locks(sbom: dict[str, Any]) -> None:
-    locked = (ROOT / "locks/run.txt").read_text() + (ROOT / "locks/counting.txt").read_text()
+    locked = (ROOT / "locks/run.txt").read_text()
     for component in sbom["components"]:
         assert re.search(
             rf"(?m)^{re.escape(component['name'])}=={re.escape(component['version'])} ", locked

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.model.environment.extras import install_command
+from meshlab.base.environment.extras import install_command
 from meshlab.views.terminal import format_for_terminal
 
 GIT = {"vcs_info": {"vcs": "git", "commit_id": "abc123"}}

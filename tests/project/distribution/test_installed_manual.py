@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from meshlab.model.environment.manual import read_manual, resolve_references
+from meshlab.base.environment.manual import read_manual, resolve_references
 from meshlab.views.links import link_manual
 
 

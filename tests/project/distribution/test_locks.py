@@ -29,13 +29,8 @@ LOCKS = {path.stem: path.read_text() for path in sorted((ROOT / "locks").glob("*
 EXTRAS = {
     "dev": ["live", "emulate", "lab", "dask", "dev"],
     "run": ["live", "emulate", "lab", "dask"],
-    "counting": ["counting"],
-    "compare": ["compare"],
     "installer": [],
-    "solver-build": [],
 }
-SOURCE_PACKAGES = {"compare": {"astutils", "ply"}}
-"""The only packages that may be built from source. They have no wheels."""
 
 
 def list_requirements(name: str) -> list[Requirement]:
@@ -71,8 +66,7 @@ def test_locked_versions_satisfy_requirements(name: str) -> None:
 def test_lock_requires_hashed_wheels_without_index(name: str) -> None:
     lines = LOCKS[name].splitlines()
     assert {"--require-hashes", "--only-binary :all:"} <= set(lines)
-    exceptions = {line.removeprefix("--no-binary ") for line in lines if line.startswith("--no-binary ")}
-    assert exceptions == SOURCE_PACKAGES.get(name, set())
+    assert not any(line.startswith("--no-binary") for line in lines)
     assert "://" not in LOCKS[name]
     packages = re.split(r"(?m)^(?=[a-zA-Z])", LOCKS[name])[1:]
     assert packages
@@ -94,7 +88,7 @@ def test_build_dependencies_are_locked() -> None:
     assert "editables" in parse_versions("dev")
 
 
-# The remaining tests run the Makefile on a sample project with two generated wheels.
+# The remaining tests run the Makefile on a sample project with one generated wheel.
 
 BACKEND = """
 import base64, hashlib, pathlib, zipfile
@@ -146,10 +140,7 @@ class SampleProject:
         self.folder = folder
         self.wheels = folder / "wheels"
         self.wheels.mkdir()
-        self.hashes = {
-            "backend": write_wheel(self.wheels, "backend", BACKEND),
-            "counter": write_wheel(self.wheels, "counter", "answer = 42\n"),
-        }
+        self.hashes = {"backend": write_wheel(self.wheels, "backend", BACKEND)}
         shutil.copy(ROOT / "Makefile", folder / "Makefile")
         (folder / "pyproject.toml").write_text(
             '[build-system]\nrequires = ["backend"]\nbuild-backend = "backend"\n'
@@ -157,10 +148,7 @@ class SampleProject:
         )
         (folder / "locks").mkdir()
         self.lock("dev", "backend")
-        self.lock("counting", "counter")
-        self.lock("compare")
         self.lock("installer")
-        self.lock("solver-build")
 
     def lock(self, file: str, *packages: str, **altered: str) -> None:
         """Write a lock file with meshlab's pip options. ``altered`` overrides hashes by package."""
@@ -174,7 +162,7 @@ class SampleProject:
         environment |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(self.wheels), "PIP_NO_CACHE_DIR": "1"}
         environment |= {"UV_OFFLINE": "1", "UV_FIND_LINKS": str(self.wheels), "UV_NO_CACHE": "1"}
         return subprocess.run(
-            ["make", f"PYTHON={sys.executable}", f"SOLVER_PYTHON={sys.executable}", ".venv/.ready"],
+            ["make", f"PYTHON={sys.executable}", ".venv/.ready"],
             cwd=self.folder,
             env=environment,
             capture_output=True,
@@ -182,8 +170,8 @@ class SampleProject:
             check=False,
         )
 
-    def has_module(self, module: str, venv: str = ".venv") -> bool:
-        python = self.folder / venv / "bin/python"
+    def has_module(self, module: str) -> bool:
+        python = self.folder / ".venv/bin/python"
         code = f"import importlib.util as u, sys; sys.exit(u.find_spec({module!r}) is None)"
         return subprocess.run([python, "-c", code], cwd=self.folder.parent, check=False).returncode == 0
 
@@ -223,7 +211,6 @@ def test_locked_packages_are_installed(project: SampleProject, installer: str) -
     assert result.returncode == 0, result.stdout + result.stderr
     assert project.ready
     assert project.has_module("backend")
-    assert project.has_module("counter", ".venv/solvers")
     assert project.read_installer("backend") == installer
 
 
@@ -237,23 +224,6 @@ def test_one_altered_hash_stops_the_install(project: SampleProject) -> None:
     assert "DO NOT MATCH THE HASHES" in result.stderr
     assert not project.ready
     assert not project.has_module("backend")
-
-
-def test_altered_optional_hash_stops_install(project: SampleProject) -> None:
-    project.lock("counting", "counter", counter="0" * 64)
-    result = project.install()
-    assert result.returncode != 0
-    assert "DO NOT MATCH THE HASHES" in result.stderr
-    assert not project.ready
-    assert not project.has_module("counter", ".venv/solvers")
-
-
-def test_optional_package_may_be_missing(project: SampleProject) -> None:
-    (project.wheels / "counter-1-py3-none-any.whl").unlink()
-    result = project.install()
-    assert result.returncode == 0, result.stderr
-    assert "no model counter for this machine" in result.stdout
-    assert project.ready
 
 
 def test_a_package_without_a_hash_is_refused(project: SampleProject) -> None:

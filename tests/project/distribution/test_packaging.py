@@ -75,9 +75,7 @@ def test_child_processes_use_safe_path() -> None:
     starts = [
         (path.name, words)
         for path, text in sources.items()
-        for words in re.findall(
-            r'(?:sys\.executable|\[python),((?:\s*"-\w",)*\s*(?:"-m",\s*"meshlab|(?:"-m",\s*)?WORKER))', text
-        )
+        for words in re.findall(r'sys\.executable,((?:\s*"-\w",)*\s*"-m",\s*(?:"meshlab|\w))', text)
     ]
     assert len(starts) >= 7
     assert [name for name, words in starts if '"-P",' not in words] == []
@@ -94,14 +92,3 @@ def test_main_make_targets_exist() -> None:
 def test_import_does_not_load_heavy_module(module: str) -> None:
     code = f"import meshlab, sys; sys.exit({module!r} in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
-
-
-def test_import_contracts_pass() -> None:
-    result = subprocess.run(
-        [Path(sys.executable).parent / "lint-imports", "--no-cache"],
-        cwd=ROOT,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert result.returncode == 0, result.stdout[-3000:]

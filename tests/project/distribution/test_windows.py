@@ -20,6 +20,7 @@ from fakes import pki
 from fakes.probe_samples import write_leader_failure
 from fakes.sample_evidence import write_evidence
 from support.api_servers import ApiServerGroup
+from support.exports import save_without_backups
 
 pytestmark = pytest.mark.long
 
@@ -50,7 +51,7 @@ WORKING = {
     "triage": ["triage", "evidence"],
     "ingest": ["incident", "ingest", "evidence", "-o", "night"],
     "explain": ["incident", "explain", "recording", "--spec", SPEC, "--report", "incident.html"],
-    "export": ["export", SPEC],
+    "export": ["export", "exported.yaml"],
     "lab": ["lab", "project/notebooks", "--version"],
 }
 REFUSED = {
@@ -89,6 +90,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def results(folder: Path) -> dict[str, tuple[int, str, str]]:
     """Each command's exit code, standard output and standard error."""
     write_evidence(folder / "evidence")
+    save_without_backups("reference", folder / "exported.yaml")
     write_leader_failure(folder / "recording")
     commands = WORKING | REFUSED
     servers = ApiServerGroup()
@@ -120,7 +122,7 @@ def test_previews_work_and_a_run_is_refused_before_it_writes(tmp_path: Path) -> 
     code = """
 import meshlab, pytest
 from meshlab.live.target import Target, state_root
-from meshlab.model.environment import extras
+from meshlab.base.environment import extras
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.run.attach import start_or_attach
 

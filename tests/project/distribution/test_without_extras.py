@@ -15,13 +15,13 @@ import pytest
 import typer
 
 from fakes.probe_samples import write_leader_failure
-from meshlab import cli
-from meshlab.model.environment.extras import (
+from meshlab.base.environment.extras import (
     MissingExtra,
     install_command,
     require_modules,
     to_missing_extra_error,
 )
+from meshlab.commands import cli
 
 pytestmark = pytest.mark.long
 
@@ -47,22 +47,22 @@ BASE_COMMANDS = {
     "incident recheck": ["night"],
     "init": ["project", "--from", "tests/data/design.md"],
     "latency": [SPEC],
-    "export": [SPEC, "-o", "exported"],
+    "export": ["backed-up.yaml", "-o", "exported"],
     "report": [SPEC, "-o", "plan.html", "--samples", "100"],
     "review": [SPEC, "--fail-on", "never", "--to", "talos=1.14"],
     "rightsize": ["data/starter.yaml"],
-    "check": ["data/starter.yaml"],
+    "check": ["upgraded.yaml", "--against", "data/hardened.yaml"],
+    "plan": ["data/hardened.yaml"],
     "fail": [SPEC, "master-1"],
     "show": [SPEC],
-    "site": [SPEC, "-o", "demo.html", "--samples", "100"],
     "simulate": [SPEC, "--scenario", "data/scenarios/lose-master.yaml", "--replicates", "5"],
     "triage": [SPEC],
 }
 """Commands that need no extra, with their arguments."""
 COMMANDS_BY_EXTRA = {
     "live": {
-        "plan": [SPEC, "--target", "live"],
-        "apply": [SPEC, "--target", "live"],
+        "plan": ["backed-up.yaml", "--target", "live"],
+        "apply": ["backed-up.yaml", "--target", "live"],
         "destroy": [SPEC, "--target", "live"],
         "doctor": [SPEC, "--target", "live"],
         "drift": [SPEC, "--target", "live"],
@@ -88,7 +88,6 @@ COMMANDS_BY_EXTRA = {
         "emulate no-capacity": ["us-east-1a"],
         "emulate fill": ["etcd"],
         "emulate skew": ["worker-1"],
-        "emulate weather": ["7"],
         "emulate api-faults": ["7"],
         "emulate partition": ["us-east-1", "dc-1"],
         "emulate delay": ["us-east-1", "dc-1", "50ms"],
@@ -96,7 +95,6 @@ COMMANDS_BY_EXTRA = {
         "emulate stall-disk": ["master-1"],
         "emulate fill-disk": ["master-1"],
         "emulate mtu-blackhole": ["master-1", "worker-1"],
-        "emulate narrow": ["master-1", "worker-1"],
         "emulate member": ["remove", "master-1"],
         "emulate unlink": ["worker-1"],
         "emulate hide-metrics": ["master-1"],
@@ -108,7 +106,6 @@ COMMANDS_BY_EXTRA = {
         "emulate halt": ["solana"],
         "emulate inject-log": ["oom-kill", "master-1"],
         "emulate inject": ["oom-kill"],
-        "emulate say": ["oom-kill", "master-1"],
         "emulate seal": [],
         "emulate stop": ["master-1"],
         "emulate heal": [],
@@ -118,7 +115,6 @@ COMMANDS_BY_EXTRA = {
     "dask": {"simulate": [*BASE_COMMANDS["simulate"], "--scheduler", "tcp://127.0.0.1:1"]},
 }
 WORKSPACE_COMMANDS = {
-    "hold": [SPEC],
     "pause": [SPEC],
     "credentials": [SPEC],
     "backup": [SPEC],
@@ -157,6 +153,9 @@ def command_results(
     (folder / "notebooks").mkdir()
     node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "node-1"}}
     (folder / "nodes.json").write_text(json.dumps(node))
+    hardened = (ROOT / "data/hardened.yaml").read_text()
+    (folder / "upgraded.yaml").write_text(re.sub(r"(?<=hashicorp/vault:)[\d.]+", "2.99.0", hardened))
+    (folder / "backed-up.yaml").write_text(hardened + "backups: {url: s3://acme/prod, region: us-east-1}\n")
     for name in ("data", "tests"):
         (folder / name).symlink_to(ROOT / name)
     kinds = {"base": BASE_COMMANDS, **COMMANDS_BY_EXTRA, "workspace": WORKSPACE_COMMANDS}
@@ -167,11 +166,13 @@ def command_results(
         [*name.split(), *(word.replace("INCIDENT", str(incident)) for word in words)]
         for (_, name), words in invocations.items()
     ]
+    # Without the bucket's key, a plan could name that instead of the extra.
+    keys = {"MESHLAB_BACKUP_KEY_ID": "alice", "MESHLAB_BACKUP_SECRET_KEY": "made-up"}
     result = subprocess.run(
         [sys.executable, str(Path(__file__).with_name("base_only.py"))],
         input=json.dumps(lines),
         cwd=folder,
-        env={**os.environ, "PYTHONPATH": str(unpacked_wheel), "MESHLAB_STATE": str(folder / "state")},
+        env={**os.environ, **keys, "PYTHONPATH": str(unpacked_wheel), "MESHLAB_STATE": str(folder / "state")},
         capture_output=True,
         text=True,
         check=False,

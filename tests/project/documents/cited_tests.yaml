@@ -234,7 +234,7 @@ conformance-live.md:
   - test_a_webhook_hides_no_edit_and_adds_none
   Watch:
   - test_raw_watch_gets_410_for_expired_revision
-  - test_interrupted_watch_converges
+  - test_an_open_watch_can_expire
   Eviction:
   - test_stateful_set_spreads_and_drain_respects_budget
   StatefulSet update:
@@ -351,7 +351,7 @@ conformance-live.md:
   - test_omnictl_rotates_talos_ca
   ExtensionsConfigurations, backups:
   - test_machine_without_extensions_is_reinstalled
-  - test_backups_require_a_working_store
+  - test_only_a_new_cluster_needs_a_working_backup_store
   - test_extension_change_is_refused_and_omission_ignored
   MachineLabels, MachineClasses:
   - test_machine_patch_applies_in_maintenance_mode
@@ -379,9 +379,11 @@ conformance-live.md:
   - test_talos_is_installed_on_the_disk_in_the_spec
   'MachineStatuses: schematic':
   - test_boot_time_kernel_arguments_block_installation
+  - test_boot_time_kernel_arguments_suffice_from_omni_1_13
   Roles, CurrentUsers:
   - test_every_call_needs_the_role_that_omni_requires
   - test_an_operator_is_refused_by_the_account_check
+  - test_an_operator_creates_the_join_token_from_omni_1_14
   Talosconfig, Kubeconfig:
   - test_talos_proxy_allows_reads_and_denies_reset
   Talos proxy:
@@ -415,7 +417,9 @@ conformance-live.md:
   A server's maxconn:
   - test_requests_beyond_the_limit_are_rejected_without_reaching_a_replica
   check inter:
-  - test_health_checks_remove_a_replica_that_hangs_but_not_one_that_refuses_the_method
+  - test_health_checks_remove_a_closed_node_port_and_a_hung_replica
+  http-after-response set-status:
+  - test_a_replica_that_is_too_busy_for_the_check_stays_while_it_answers_callers
 threat-model.md:
   Secrets leak into logs or temporary files:
   - test_killed_runner_leaves_no_plaintext_secret
@@ -447,6 +451,7 @@ threat-model.md:
   - test_replaced_hung_runner_creates_no_duplicate
   - test_fenced_runner_deletes_duplicate_vpc
   - test_run_fails_while_lease_is_taken
+  - test_a_run_stops_until_the_lease_answers
   - test_expired_holder_is_replaced_and_fenced
   - test_wall_clock_change_does_not_expire_lease
   Someone else's resource has the same name:
@@ -461,6 +466,10 @@ threat-model.md:
   - test_fingerprint_mismatch_sends_no_data
   - test_config_requires_matching_fingerprint
   - test_rejected_credentials_are_reported
+  - test_another_machine_gets_no_keys_until_it_is_approved
+  A login is stored in a plan or in Git:
+  - test_a_plan_with_a_login_is_refused
+  - test_an_export_with_a_login_writes_nothing
   A proxy reads Vault tokens:
   - test_token_is_not_sent_to_unverified_pod
   - test_untrusted_server_gets_no_token
@@ -468,10 +477,10 @@ threat-model.md:
   AWS credentials affect other resources:
   - test_policy_denies_foreign_resources
   A compromised pod reaches Raft ports:
+  - test_a_bring_up_without_enforcement_needs_an_accepted_risk
   - test_network_policies_depend_on_cni_support
   Hostile input files:
   - test_deeply_nested_json_reports_line
-  - test_invalid_or_unsafe_xml_is_rejected
   - test_markup_and_escapes_in_spec_are_not_interpreted
   - test_citations_are_escaped_in_markdown
   Another user or a web page reaches the emulator:

@@ -8,7 +8,7 @@ from typing import Any
 
 import typer
 
-from meshlab.cli import app
+from meshlab.commands.cli import app
 
 Command = Any
 GLOBAL_OPTIONS = {"--help", "--json"}
@@ -21,7 +21,7 @@ def get_root_command() -> Command:
 
 
 def list_commands() -> dict[str, Command]:
-    """Return the visible commands by full name, such as `emulate up`."""
+    """Return the commands by full name, such as `emulate up`."""
     return dict(_walk_commands(get_root_command(), ()))
 
 
@@ -29,7 +29,7 @@ def _walk_commands(group: Command, words: tuple[str, ...]) -> Iterator[tuple[str
     for name, command in group.commands.items():
         if hasattr(command, "commands"):
             yield from _walk_commands(command, (*words, name))
-        elif not command.hidden:
+        else:
             yield " ".join((*words, name)), command
 
 

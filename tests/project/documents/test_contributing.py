@@ -1,4 +1,4 @@
-"""Register and run the extension examples in docs/contributing.md, and those of the last release."""
+"""Register and run the extension examples in docs/contributing.md."""
 
 from __future__ import annotations
 
@@ -10,21 +10,15 @@ import runpy
 import shutil
 import subprocess
 import sys
-from dataclasses import replace
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
 import pytest
 
+from meshlab.base.parsing import parse_yaml, strip_positions
 from meshlab.importers import table as notations
 from meshlab.incident.parse.parsers.table import READERS
 from meshlab.incident.pipeline import analyse_files
-from meshlab.model.parsing import parse_yaml, strip_positions
-from meshlab.provision import bringup
-from meshlab.provision.plan.builder import PlanBuilder
-from meshlab.provision.systems import operations
-from meshlab.provision.systems.kubernetes.steps import add_kubernetes_steps
 from meshlab.review import table as rules
 from meshlab.simulate.scenario import file as scenario_file
 from meshlab.simulate.scenario.kinds import table as kinds
@@ -33,20 +27,9 @@ ROOT = Path(__file__).parents[3]
 TEXT = (ROOT / "docs" / "contributing.md").read_text(encoding="utf-8")
 
 
-RELEASED_TEXT = (ROOT / "tests/compat/data/eb32e012/extensions.md").read_text(encoding="utf-8")
-ALLOW_OLD_NAMES = pytest.mark.filterwarnings("ignore:meshlab.* is deprecated:DeprecationWarning")
-
-
-@pytest.fixture(
-    params=[TEXT, pytest.param(RELEASED_TEXT, marks=ALLOW_OLD_NAMES)], ids=["current", "released"]
-)
-def guide(request: pytest.FixtureRequest) -> str:
-    return request.param
-
-
-def execute_blocks(guide: str, heading: str) -> list[dict[str, Any]]:
+def execute_blocks(heading: str) -> list[dict[str, Any]]:
     """Execute each Python block under a heading and return the namespaces."""
-    section = guide.split(f"### {heading}")[1].split("\n### ")[0]
+    section = TEXT.split(f"### {heading}")[1].split("\n### ")[0]
     namespaces = []
     for text in re.findall(r"```python\n(.*?)```", section, re.DOTALL):
         namespace: dict[str, Any] = {"__name__": "example"}
@@ -55,33 +38,17 @@ def execute_blocks(guide: str, heading: str) -> list[dict[str, Any]]:
     return namespaces
 
 
-@pytest.fixture
-def fault_example(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
-    example, example_test = execute_blocks(RELEASED_TEXT, "Add a fault")
-    monkeypatch.setitem(kinds.KINDS, "isolate", example["Isolate"]())
-    # The parser reads KINDS on import. Use a copy: a reload would replace exceptions that other modules catch.
-    example_test["parse_scenario"] = runpy.run_path(scenario_file.__file__)["parse_scenario"]
-    return example_test
-
-
-@ALLOW_OLD_NAMES
-def test_fault_example(fault_example: dict[str, Any]) -> None:
-    fault_example["test_isolating_one_voter_keeps_quorum"]()
-
-
-def test_importer_example(guide: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    example, example_test = execute_blocks(guide, "Add an importer")
+def test_importer_example(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    example, example_test = execute_blocks("Add an importer")
     monkeypatch.setattr(notations, "IMPORTERS", (example["Hosts"](), *notations.IMPORTERS))
     example_test["test_a_list_of_hosts_gives_machines"](tmp_path)
 
 
-def test_review_rule_example(guide: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_review_rule_example(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(str(ROOT / "tests" / "review"))
     examples = importlib.import_module("examples")
-    [rule] = execute_blocks(guide, "Add a review rule")
-    module = ModuleType("meshlab.review.quorum.behind_one_switch")
-    vars(module).update(rule)
-    monkeypatch.setattr(rules, "RULES", (*rules.RULES, rule.get("check_shared_switch", module)))
+    [rule] = execute_blocks("Add a review rule")
+    monkeypatch.setattr(rules, "RULES", (*rules.RULES, rule["check_shared_switch"]))
     [example] = parse_yaml(re.findall(r"```yaml\n(behind.*?)```", TEXT, re.DOTALL)[0], "example").values()
     findings = {
         key: rules.review(examples.design(strip_positions(example[key]))) for key in ("warning", "sound")
@@ -90,25 +57,8 @@ def test_review_rule_example(guide: str, monkeypatch: pytest.MonkeyPatch) -> Non
     assert [f.rule for f in findings["sound"] if f.severity == "warning"] == []
 
 
-@ALLOW_OLD_NAMES
-def test_plan_step_example(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    operation, planner, example_test = execute_blocks(RELEASED_TEXT, "Add a plan step")
-    monkeypatch.setitem(operations.OPERATIONS, "kubernetes.quiet", operation["Quiet"])
-
-    def add_steps(draft: PlanBuilder) -> None:
-        add_kubernetes_steps(draft)
-        planner["quiet"](draft)
-
-    systems = [
-        replace(system, bring_up=add_steps) if system.name == "kubernetes" else system
-        for system in bringup.SYSTEMS
-    ]
-    monkeypatch.setattr(bringup, "SYSTEMS", tuple(systems))
-    example_test["test_pending_pods_are_reported"](tmp_path)
-
-
-def test_log_parser_example(guide: str) -> None:
-    example, example_test = execute_blocks(guide, "Add a log parser")
+def test_log_parser_example() -> None:
+    example, example_test = execute_blocks("Add a log parser")
     example_test["READERS"] = (example["Notes"](), *READERS)
     example_test["test_a_note_names_its_component"]()
 
@@ -123,8 +73,8 @@ def test_diagnosis_example(tmp_path: Path) -> None:
     assert incident.to_dict()["ranking"]["causes"][0]["kind"] == "file-table-full"
 
 
-def test_current_fault_example(monkeypatch: pytest.MonkeyPatch) -> None:
-    example, example_test = execute_blocks(TEXT, "Add a fault kind")
+def test_fault_example(monkeypatch: pytest.MonkeyPatch) -> None:
+    example, example_test = execute_blocks("Add a fault kind")
     monkeypatch.setitem(kinds.KINDS, "isolate", example["Isolate"]())
     example_test["parse_scenario"] = runpy.run_path(scenario_file.__file__)["parse_scenario"]
     example_test["test_isolating_two_voters_loses_quorum"]()
@@ -132,7 +82,8 @@ def test_current_fault_example(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def follow_recipe(heading: str, folder: Path, code: str) -> str:
     """Make a recipe's edits in a copy of the source, and return what `code` prints with that copy."""
-    shutil.copytree(ROOT / "src", folder / "src", ignore=shutil.ignore_patterns("__pycache__"))
+    # The copy keeps the bytecode, except what another process is writing.
+    shutil.copytree(ROOT / "src", folder / "src", ignore=shutil.ignore_patterns("*.pyc.*"))
     (folder / "data").symlink_to(ROOT / "data")
     (folder / "pods").symlink_to(ROOT / "pods")
     section = TEXT.split(f"### {heading}\n")[1].split("\n### ")[0]

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from meshlab import cli
+from meshlab.commands import cli
 from support.doc_snippets import ROOT, find_block, split_commands
 
 

@@ -15,7 +15,7 @@ import pytest
 from command_tree import get_option_defaults, get_root_command, list_commands, parse
 
 from meshlab import load
-from meshlab.cli import GROUPS
+from meshlab.commands.cli import GROUPS
 from meshlab.commands.incidents.group import DEFAULT_COMMAND
 from meshlab.live.target import Target, TargetTimeouts
 from support.doc_runner import (
@@ -38,6 +38,7 @@ from support.doc_snippets import (
     split_commands,
 )
 from support.e2e_cluster import load_isolated_reference
+from support.exports import save_without_backups
 
 # Kernels compile on first use, which can take minutes on a busy machine.
 pytestmark = pytest.mark.timeout(900)
@@ -97,7 +98,7 @@ def assert_command_exists(words: Sequence[str]) -> None:
     """Check that a command's program and target exist, and that meshlab arguments parse."""
     name, *rest = words
     if name == "meshlab":
-        assert parse(rest) in list_commands(), "use the current name, not a hidden alias"
+        assert parse(rest) in list_commands()
     elif name == "make":
         assert re.search(rf"^{rest[0]}:", (ROOT / "Makefile").read_text(), re.M), f"no target {rest[0]}"
     elif name == "pip":
@@ -113,6 +114,8 @@ def assert_command_exists(words: Sequence[str]) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("block", RUNNABLE, ids=lambda block: block.name)
 def test_every_command_runs(block: CodeBlock, folder: Path, run: Callable[[ShellCommand], str]) -> None:
+    if "meshlab export" in block.text:
+        save_without_backups("reference", folder / "cluster.yaml")
     run_shell_block(block, run)
 
 
@@ -127,6 +130,8 @@ def find_help_examples(name: str) -> list[tuple[str, ...]]:
 )
 def test_help_examples_run(name: str, folder: Path, run: Callable[[ShellCommand], str]) -> None:
     """The examples of `incident` need a recording; the guide's examples run those commands on saved logs."""
+    if name == "export":
+        save_without_backups("reference", folder / "cluster.yaml")
     for words in find_help_examples(name):
         run(ShellCommand(words))
 

@@ -234,8 +234,9 @@ def test_retirement():
 
 
 def test_snapshots():
+    [snapshot] = read_example("--snapshot etcd    # or vault")
     for system in ("etcd", "vault"):
-        run_script("--snapshot etcd --approve", {"etcd": system})
+        run([*snapshot[:-1], system])
     status, _, restore = read_example("# names the last snapshots")
     name = re.search(r"vault-\d{8}T\w+-\w+", run(status))[0]
     assert name in json.dumps(run_json(["meshlab", "plan", *restore[2:-1], name])["steps"])

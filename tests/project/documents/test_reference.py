@@ -7,7 +7,6 @@ import re
 import subprocess
 import sys
 from pathlib import Path
-from typing import Any
 
 import pytest
 from command_tree import GLOBAL_OPTIONS, get_option_defaults, get_root_command, list_commands, parse
@@ -26,6 +25,7 @@ HEADINGS = {"meshlab": get_root_command()} | {
 }
 OPTION = re.compile(r"(?<![\w-])--?[a-z][a-z-]*")
 OTHER_PROGRAMS_OPTIONS = {
+    "--allow-outage",
     "--bdd",
     "--probability",
     "-l",
@@ -39,6 +39,8 @@ OTHER_PROGRAMS_OPTIONS = {
     "-rpc-url",
     "-option",
     "--token-id",
+    "--immediate-shutdown",
+    "--build-arg",
 }
 
 
@@ -83,12 +85,6 @@ def parse_tables(page: str, level: str) -> dict[str, list[list[str]]]:
     }
 
 
-def get_visible_options(command: Any) -> set[str]:
-    return set(get_option_defaults(command)) - {
-        flag for parameter in command.params if parameter.hidden for flag in parameter.opts
-    }
-
-
 def test_the_reference_has_every_command_and_no_other(pages: dict[str, str]) -> None:
     assert set(parse_tables(pages["cli"], "###")) == set(HEADINGS)
 
@@ -98,7 +94,7 @@ def test_the_reference_has_arguments_options_and_defaults(name: str, pages: dict
     command = HEADINGS[name]
     rows = parse_tables(pages["cli"], "###")[name]
     listed = {flag: row[1] for row in rows for flag in OPTION.findall(row[0])}
-    assert set(listed) == get_visible_options(command) - GLOBAL_OPTIONS
+    assert set(listed) == set(get_option_defaults(command)) - GLOBAL_OPTIONS
     for flag, cell in listed.items():
         if default := get_option_defaults(command)[flag]:
             assert cell == f"`{default}`"
@@ -107,7 +103,7 @@ def test_the_reference_has_arguments_options_and_defaults(name: str, pages: dict
 
 
 def test_inline_options_exist() -> None:
-    known = GLOBAL_OPTIONS.union(OTHER_PROGRAMS_OPTIONS, *map(get_visible_options, HEADINGS.values()))
+    known = GLOBAL_OPTIONS.union(OTHER_PROGRAMS_OPTIONS, *map(get_option_defaults, HEADINGS.values()))
     client_options = "".join(file.read_text() for file in (ROOT / "data/chains").glob("*/programs.csv"))
     known |= set(OPTION.findall(re.sub(r'[,"=|]', " ", client_options)))
     snippets = [

@@ -5,14 +5,12 @@ from __future__ import annotations
 import copy
 import json
 import runpy
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
 import meshlab
-from meshlab import cli
+from meshlab.commands import cli
 from meshlab.model import InputError
 from meshlab.provision.plan.data_loss import DataLoss, format_data_losses
 from meshlab.provision.plan.plan import Plan
@@ -54,15 +52,6 @@ def test_triage_output(
     samples = {block.document: block.text for block in find_blocks("text")}
     assert_matches(samples["docs/triage.md"], printed)
     assert_matches(f"...{samples['docs/changes.md']}...", printed)
-
-
-def test_deprecation_warning() -> None:
-    sample = find_block("text", "is deprecated").text
-    code = f"import {sample.split()[0]}"
-    result = subprocess.run(
-        [sys.executable, "-Walways", "-c", code], capture_output=True, text=True, check=True
-    )
-    assert sample in result.stderr
 
 
 def test_refusal_of_a_newer_format(tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from meshlab import cli
+from meshlab.commands import cli
 from support.doc_snippets import ROOT
 
 MESSAGES = re.findall(r"(?m)^\| `([^`]+)` \|", (ROOT / "docs" / "troubleshooting.md").read_text())

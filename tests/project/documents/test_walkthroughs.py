@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 import meshlab
-from meshlab import cli
+from meshlab.commands import cli
 from support.doc_runner import run_command
 from support.doc_snippets import ROOT, ShellCommand, assert_matches, find_blocks, split_commands
 

@@ -19,7 +19,6 @@ from zlib import crc32
 
 import pytest
 
-from meshlab.commands.bringup.request import PlanRequest
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import SupervisorClient
 from meshlab.live.target import Target
@@ -31,6 +30,7 @@ from meshlab.provision.maintenance.reboot import get_rebooted_machines
 from meshlab.provision.observed_state import observe_cluster
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.aws.calls import find_cluster_resources
@@ -187,7 +187,7 @@ def running(
 
 
 @pytest.fixture
-def harness(running: ClusterHarness, fake_runner: tuple[str, str]) -> ClusterHarness:
+def harness(running: ClusterHarness, fake_runner: tuple[str, ...]) -> ClusterHarness:
     running.runner = fake_runner
     return running
 

@@ -89,7 +89,7 @@ def initialise_and_discard_keys(embedded: Target, cluster: str) -> None:
 def test_bring_up_survives_three_runner_kills(
     topology: Topology,
     embedded: Target,
-    fake_runner: tuple[str, str],
+    fake_runner: tuple[str, ...],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -193,7 +193,7 @@ def run_cli(target: Target, *arguments: str) -> subprocess.CompletedProcess[str]
     command = [
         sys.executable,
         "-m",
-        "meshlab.cli",
+        "meshlab.commands.cli",
         *arguments,
         "--target",
         str(target.directory / "target.json"),

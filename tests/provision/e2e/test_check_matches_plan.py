@@ -105,7 +105,7 @@ def test_each_plain_edit(live):
     edited = [apply_edits(live, [name]) for name in PLAIN_EDITS]
     if live.name == "hardened":  # Only it has Vault, Ethereum and EC2 instances.
         edited += [
-            live.update("vault-server", image="hashicorp/vault:2.0.5"),
+            live.update("vault-server", image="hashicorp/vault:2.99.0"),
             live.update("ethereum", image="ethereum/client-go:v1.17.13"),
             live.update("master-2", instance_type="m7i.2xlarge"),
         ]

@@ -76,7 +76,7 @@ def is_up_to_date(topology: Topology, target: Target) -> bool:
 @pytest.mark.timeout(7200)
 def test_runner_kills_leave_no_duplicates_or_leftovers(
     environment: tuple[Topology, Target],
-    fake_runner: tuple[str, str],
+    fake_runner: tuple[str, ...],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

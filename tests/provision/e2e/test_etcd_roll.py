@@ -34,16 +34,17 @@ from meshlab.live.kubernetes import KubernetesApi, KubernetesError, Timeouts, co
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import load
-from meshlab.parameters import Parameters
-from meshlab.parameters.calibration.calibrate import calibrate
-from meshlab.parameters.calibration.scrape import Scrape, parse_scrape
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.session import open_context
-from meshlab.simulate import parse_scenario, simulate
+from meshlab.simulate.parameters import Parameters
+from meshlab.simulate.parameters.calibration.calibrate import calibrate
+from meshlab.simulate.parameters.calibration.scrape import Scrape, parse_scrape
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.file import parse_scenario
 from support.clock import until
 from support.e2e_cluster import load_isolated_reference, start
 from support.needs import format_skip_reason

@@ -44,7 +44,7 @@ from support.e2e_cluster import kill_runner_at, start, write_isolated_hardened
 pytestmark = [pytest.mark.embedded, pytest.mark.long]
 OMNI_OUTAGE_S = 6.0
 SPARE = "worker-7"
-OLD_TRON, NEW_TRON = (f"tronprotocol/java-tron:GreatVoyage-v{version}" for version in ("4.8.2", "4.8.2.2"))
+OLD_TRON, NEW_TRON = (f"tronprotocol/java-tron:GreatVoyage-v{version}" for version in ("4.8.2.4", "4.8.3"))
 
 
 @pytest.fixture(scope="module")

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.commands.bringup.request import PlanRequest
 from meshlab.emulate import lifecycle
 from meshlab.live import yaml_text
 from meshlab.live.target import Target
@@ -17,6 +16,7 @@ from meshlab.model import Topology
 from meshlab.provision.bringup import detect_drift, plan_bringup
 from meshlab.provision.export.policies import RBAC_FILE, RBAC_NAME, VAULT_POLICY_FILE, export_policies
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.state.records import Outcome

@@ -57,7 +57,7 @@ def assert_raft_port_isolated(spec: Topology, target: Target) -> None:
 
 
 def test_bring_up_with_network_policies(tmp_path: Path) -> None:
-    with emulate_cluster(tmp_path, "cni: flannel, flannel-policies: true", "direct") as (spec, target):
+    with emulate_cluster(tmp_path, "cni: flannel", "direct") as (spec, target):
         run = start(plan_bringup(spec, target), spec, target)
 
         assert run.wait() is Outcome.DONE, run.text

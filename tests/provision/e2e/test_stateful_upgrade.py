@@ -17,10 +17,10 @@ from typing import Any
 import pytest
 
 from meshlab.emulate import lifecycle
+from meshlab.importers.snapshot.health import derive_health
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.model.snapshot.health import derive_health
 from meshlab.model.spec import load
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.maintenance.reboot import plan_reboot

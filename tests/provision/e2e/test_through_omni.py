@@ -23,7 +23,6 @@ from meshlab.live.target import Target
 from meshlab.model import LiveError, State, Topology
 from meshlab.model.components import MachineGroup
 from meshlab.model.spec import load
-from meshlab.parameters import Parameters
 from meshlab.provision.bringup import detect_drift, plan_bringup
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.upgrade import plan_upgrade
@@ -35,6 +34,7 @@ from meshlab.provision.systems.omni.calls import has_address
 from meshlab.provision.systems.omni.joining import _token_name
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault.operations import fetch_health
+from meshlab.simulate.parameters import Parameters
 from support import needs
 from support.clock import until
 from support.e2e_cluster import kill_runner_at, load_isolated_reference, start
@@ -49,7 +49,7 @@ def topology(tmp_path_factory: pytest.TempPathFactory) -> Topology:
     machine_class = MachineGroup(name="archive", technology="machine-class", machines=("worker-3",))
     spec = Path(load_isolated_reference(tmp_path_factory.mktemp("spec")).origin)
     if needs.find_program("vault"):
-        spec.write_text(spec.read_text().replace(IMAGES["bao"], IMAGES["vault"]))
+        spec.write_text(spec.read_text().replace(load(spec).workload("vault-server").image, IMAGES["vault"]))
     return load(spec).with_component(machine_class)
 
 
@@ -108,7 +108,7 @@ def test_change_in_omni_is_drift(topology: Topology, omni_target: Target) -> Non
         omni.update(patch, patch.spec)
         report = detect_drift(topology, omni_target)
         (difference,) = [item for item in report.differences if item.step == "omni/cluster"]
-        assert difference.text.startswith(f"ConfigPatches {patch.id} ") and ": meshlab@" in difference.text
+        assert difference.text.startswith(f"ConfigPatches {patch.id} ") and "by meshlab@" in difference.text
         assert "last written by" in difference.text
         edits = plan_bringup(topology, omni_target).edits["omni/cluster"]
         assert [(edit.current, edit.desired) for edit in edits] == [("dc-2", "dc-1")]

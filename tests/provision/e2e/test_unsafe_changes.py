@@ -41,7 +41,7 @@ raft-groups: [{name: etcd, engine: etcd, voters: [cp-1, cp-2, cp-3]}]
 """
 
 
-@pytest.fixture(params=["direct", "omni"])
+@pytest.fixture(params=[pytest.param("direct", marks=pytest.mark.nightly), "omni"])
 def site(request, tmp_path):
     spec = tmp_path / "lab.yaml"
     spec.write_text(SPEC.replace("NET", network(7)).replace("PODS", network(8)))

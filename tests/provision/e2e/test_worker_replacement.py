@@ -15,7 +15,7 @@ from subprocess import CompletedProcess
 import pytest
 
 import meshlab
-from meshlab import cli
+from meshlab.commands import cli
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import SupervisorClient
 from support.addresses import network

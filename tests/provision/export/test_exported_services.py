@@ -9,28 +9,23 @@ from functools import cache
 import pytest
 
 import meshlab
-from meshlab.live import yaml_text
 from meshlab.live.target import Target
-from meshlab.provision.export.files import KUBERNETES_FILE, export_files
+from meshlab.provision.export.files import ExportContent, build_export
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.systems.chains.running import parse_chains
+from support.exports import read_objects, write_export
 
 ALL = ("ethereum", "canary", "sepolia", "archive")
 KUBECTL = """#!/bin/sh
 case "$*" in
-  *"statefulset/ethereum-0 "*annotations*) echo "${DATA:-mainnet//}" ;;
-  *"get services "*) echo "${SERVICES:-ethereum}" ;;
-  *" service/ethereum "*) echo "${SELECTOR:-}" ;;
-  *"get pods "*"--selector=former "*) echo ethereum-0-0 ;;
-  *"get pods --namespace=vault "*) echo "vault-0 True" ;;
-  *" pod/vault-0 "*image*) echo "mirror.example:5000/vault:${VAULT:-2.0.2}" ;;
+  "get statefulsets --namespace=chains "*) echo "$STATEFUL_SETS" ;;
   *" secret/"* | *" namespace/"*) echo found ;;
 esac
 """
-"""A cluster with all its Secrets. Variables set the parts that `prepare` compares."""
+"""A cluster with all its Secrets. A variable has the name and the digest of each chain's StatefulSet."""
 
 
-@cache
-def export(names, earlier_names=()):
+def build_design(names):
     cluster = meshlab.load("hardened")
     others = {"canary": {}, "sepolia": {"chain_network": "sepolia"}, "archive": {"mode": "archive"}}
     for number, (name, settings) in enumerate(others.items(), 7):
@@ -38,12 +33,17 @@ def export(names, earlier_names=()):
         cluster = cluster.add_workload(name, like="ethereum", machines=[machine], **settings)
     design = cluster.to_dict()
     design["workloads"] = [item for item in design["workloads"] if item["name"] not in set(ALL) - set(names)]
-    earlier = list_objects(earlier_names) if earlier_names else ()
-    return export_files(meshlab.load(design).topology, Target.live(), earlier=earlier)
+    return meshlab.load(design).topology
+
+
+@cache
+def export(names, earlier_names=()):
+    earlier = export(earlier_names) if earlier_names else ExportContent()
+    return build_export(build_design(names), Target.live(), earlier=earlier)
 
 
 def list_objects(names, earlier_names=()):
-    return list(yaml_text.load_all(export(names, earlier_names)[KUBERNETES_FILE]))
+    return export(names, earlier_names).objects
 
 
 @pytest.mark.parametrize("names", [("ethereum",), ("ethereum", "sepolia"), ("canary", "sepolia")])
@@ -55,33 +55,61 @@ def test_removing_workloads_changes_no_selector_and_keeps_the_names_of_the_other
     assert parse_chains(list_objects(names)).get_selector("ethereum") == before.get_selector("ethereum")
 
 
+def test_the_name_of_mainnet_never_leads_to_a_test_network():
+    without_mainnet = export(("sepolia",), ALL)
+    design = build_design(("sepolia",))
+    for content in (without_mainnet, build_export(design, Target.live(), earlier=without_mainnet)):
+        chains = parse_chains(content.objects)
+        assert chains.list_members("sepolia") and not chains.get_service("ethereum")
+
+
 def test_the_last_workload_keeps_its_name():
     before, after = parse_chains(list_objects(ALL)), parse_chains(list_objects(("sepolia",), ALL))
     assert after.get_selector("sepolia") == before.get_selector("sepolia")
 
 
-@pytest.mark.parametrize(
-    ("variables", "subject"),
-    [
-        ({"SELECTOR": "former,"}, "Service ethereum"),
-        ({"SERVICES": "ethereum canary"}, "Service canary"),
-        ({"DATA": "mainnet//reth lighthouse"}, "ethereum-0"),
-        ({"VAULT": "2.0.10"}, "vault-0"),
-    ],
-)
-def test_prepare_refuses_what_the_running_pods_cannot_follow(tmp_path, variables, subject):
-    (tmp_path / "kubectl").write_text(KUBECTL)
-    (tmp_path / "kubectl").chmod(0o755)
-    (tmp_path / "operate.sh").write_text(export(("ethereum", "canary"))["operate.sh"])
+def test_a_service_keeps_its_pods_when_their_mode_changes():
+    archive = meshlab.load("hardened").update("ethereum", mode="archive")
+    earlier = build_export(archive.topology, Target.live())
+    later = build_export(archive.update("ethereum", mode="full").topology, Target.live(), earlier=earlier)
+    selectors = [parse_chains(item.objects).get_selector("ethereum") for item in (earlier, later)]
+    assert selectors[0] == selectors[1]
 
-    def prepare(*options, **variables):
-        environment = {"PATH": f"{tmp_path}{os.pathsep}{os.environ['PATH']}", **variables}
+
+def test_a_workload_cannot_leave_a_service_that_it_shares():
+    pair = meshlab.load("hardened").update("ethereum", mode="archive", machines=["worker-2"])
+    pair = pair.add_workload("canary", like="ethereum", machines=["worker-5"])
+    earlier = build_export(pair.topology, Target.live())
+    with pytest.raises(CannotPlan, match="Service ethereum would select none"):
+        build_export(pair.update("ethereum", mode="full").topology, Target.live(), earlier=earlier)
+
+
+def test_prepare_refuses_a_cluster_that_runs_an_export_of_another_folder(tmp_path):
+    def prepare(folder, running, *options):
+        stateful_sets = [item["metadata"] for item in read_objects(running) if item["kind"] == "StatefulSet"]
+        rows = " ".join(f"{item['name']}={item['annotations']['meshlab/export']}" for item in stateful_sets)
+        environment = {"PATH": f"{tmp_path}{os.pathsep}{os.environ['PATH']}", "STATEFUL_SETS": rows}
         command = ["sh", "operate.sh", "prepare", *options]
         return subprocess.run(
-            command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
-        )
+            command, cwd=folder, env=environment, capture_output=True, check=False
+        ).returncode
 
-    assert prepare().returncode == 0
-    refusal = prepare(**variables)
-    assert refusal.returncode == 1 and subject in refusal.stderr
-    assert prepare("--allow-outage", **variables).returncode == 0
+    (tmp_path / "kubectl").write_text(KUBECTL)
+    (tmp_path / "kubectl").chmod(0o755)
+    first = meshlab.load("hardened").update("hardened", monitoring=None)  # This kubectl has no certificate.
+    second = first.update("ethereum", image="ethereum/client-go:v1.17.99")
+    running, same, other, stated = (tmp_path / name for name in ("running", "same", "other", "stated"))
+    for folder, cluster in [
+        (running, first),
+        (same, first),
+        (same, second),
+        (other, second),
+        (other, second),
+    ]:
+        write_export(cluster.topology, None, folder)
+    write_export(second.topology, None, stated, base=first.topology)
+
+    assert [prepare(folder, running) for folder in (running, same, stated, other)] == [0, 0, 0, 1]
+    assert prepare(other, running, "--allow-outage") == 0
+    write_export(second.topology, None, other, base=first.topology)
+    assert prepare(other, running) == 0

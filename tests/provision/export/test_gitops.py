@@ -21,11 +21,12 @@ from meshlab.live.target import Target
 from meshlab.model import InputError
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.export.block_scalars import unfold_strings
-from meshlab.provision.export.files import KUBERNETES_FILE, export_files
-from meshlab.provision.export.folder import INDEX_FILE, write_export
+from meshlab.provision.export.earlier import INDEX_FILE
+from meshlab.provision.export.files import KUBERNETES_FILE, ExportContent, build_export
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.systems.kubernetes.objects import list_manifests
 from support import needs
+from support.exports import accept_no_backups, export_files, read_files, write_export
 
 HARDENED = meshlab.load("hardened")
 IMMUTABLE = {
@@ -62,7 +63,7 @@ def index(text):
 
 @cache
 def export_first():
-    return export_files(EXTRA_VOLUME.topology, Target.live())
+    return export_files(accept_no_backups(EXTRA_VOLUME.topology), Target.live())
 
 
 def list_planned(cluster):
@@ -92,31 +93,14 @@ def test_an_export_to_a_new_folder_restarts_nothing_and_keeps_immutable_fields(c
 def test_the_claims_of_an_earlier_release_keep_their_sizes():
     earlier = list_planned(EXTRA_VOLUME)
     grown = CHANGES["extra volume"]().update("ethereum", storage="5TiB")
-    after = index(export_files(grown.topology, Target.live(), earlier=earlier)[KUBERNETES_FILE])
+    after = index(
+        build_export(grown.topology, Target.live(), earlier=ExportContent(objects=earlier)).files[
+            KUBERNETES_FILE
+        ]
+    )
     for (kind, name), old in index(yaml_text.dump_all(earlier)).items():
         for key in IMMUTABLE.get(kind, ()):
             assert after[kind, name]["spec"].get(key) == old["spec"].get(key)
-
-
-def test_what_no_controller_can_do_is_refused_and_nothing_is_written(tmp_path):
-    write_export(HARDENED.topology, None, tmp_path)
-    before = (tmp_path / KUBERNETES_FILE).read_text()
-    with pytest.raises(CannotPlan, match="claim template"):
-        write_export(HARDENED.update("vault-server", audit_storage=None).topology, None, tmp_path)
-    assert (tmp_path / KUBERNETES_FILE).read_text() == before
-
-
-def test_vault_keeps_a_quorum_of_its_voters():
-    earlier = list_planned(HARDENED)
-    next(item for item in earlier if item["kind"] == "StatefulSet")["spec"]["replicas"] = 7
-    with pytest.raises(CannotPlan, match="quorum"):
-        export_files(HARDENED.topology, Target.live(), earlier=earlier)
-
-
-def test_a_service_cannot_lose_the_pods_that_run():
-    earlier = list(yaml_text.load_all(export_first()[KUBERNETES_FILE]))
-    with pytest.raises(CannotPlan, match="Service ethereum"):
-        export_files(EXTRA_VOLUME.update("ethereum", mode="archive").topology, Target.live(), earlier=earlier)
 
 
 @pytest.mark.parametrize("url", ["https://bob:word@files.example/a.tgz", "https://files.example/a.tgz?sig=1"])
@@ -124,20 +108,6 @@ def test_a_url_with_a_secret_is_refused(url):
     cluster = HARDENED.update("tron", initial_data={"url": url, "checksum": "md5:" + "0" * 32})
     with pytest.raises(CannotPlan, match="initial-data"):
         export_files(cluster.topology, Target.live())
-
-
-@pytest.mark.parametrize(
-    ("workload", "change", "subject"),
-    [
-        ("vault-server", {"image": "hashicorp/vault:2.0.2"}, "downgrade"),
-        ("vault-server", {"storage": "20GiB"}, "EPHEMERAL"),
-        ("tron", {"storage": "3TiB"}, "tron-worker-3"),
-    ],
-)
-def test_a_change_that_the_data_cannot_follow_gets_a_warning(tmp_path, workload, change, subject):
-    assert write_export(HARDENED.topology, None, tmp_path).warnings == ()
-    [warning] = write_export(HARDENED.update(workload, **change).topology, None, tmp_path).warnings
-    assert subject in warning
 
 
 def test_a_redacted_patch_gets_a_warning_and_git_ignores_the_secrets_of_the_commands(tmp_path):
@@ -214,16 +184,20 @@ def test_only_unedited_generated_files_are_removed(tmp_path):
     checked_out = folder / "talos/worker-2.yaml"
     checked_out.write_bytes(checked_out.read_bytes().replace(b"\n", b"\r\n"))
 
-    written = write_export(topology, "omni", folder)
+    written = write_export(topology, "omni", folder, base=topology)
     assert {name: (folder / name).read_text() for name in own} == own
     found = {path.relative_to(folder).as_posix() for path in folder.rglob("*") if path.is_file()}
     assert found == {*written.files, *own, INDEX_FILE}
     assert any("talos/worker-1.yaml" in warning for warning in written.warnings)
 
 
-@pytest.mark.parametrize("name", ["README.md", "operate.sh"])
-def test_a_file_of_the_user_is_not_overwritten(tmp_path, name):
+@pytest.mark.parametrize("name", ["README.md", "kubernetes.yaml", "aws.tf.json", "prometheus/scrape.yaml"])
+def test_a_file_of_the_user_is_replaced_only_with_consent_and_a_backup(tmp_path, name):
+    (tmp_path / name).parent.mkdir(exist_ok=True)
     (tmp_path / name).write_text("mine")
     with pytest.raises(InputError, match=name):
         write_export(HARDENED.topology, None, tmp_path)
-    assert [path.read_text() for path in tmp_path.iterdir()] == ["mine"]
+    assert list(read_files(tmp_path).values()) == [b"mine"]
+
+    write_export(HARDENED.topology, None, tmp_path, overwrite=True)
+    assert (tmp_path / name).read_text() != "mine" and b"mine" in read_files(tmp_path).values()

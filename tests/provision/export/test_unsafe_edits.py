@@ -1,18 +1,14 @@
-"""An export refuses, or warns of, the edits that OpenTofu and a controller cannot follow safely."""
+"""An export refuses, or warns of, the edits that `check` accepts but that its own tools cannot follow."""
 
 from __future__ import annotations
 
 import pytest
 
 import meshlab
-from meshlab.provision.export.folder import write_export
 from meshlab.provision.plan.builder import CannotPlan
+from support.exports import read_files, with_versions, write_export
 
 PASSWORD = "hunter2SECRET"
-
-
-def read_files(folder):
-    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
 
 
 @pytest.fixture(scope="module")
@@ -41,6 +37,13 @@ def test_public_keys_and_paths_are_no_secrets(tmp_path):
     assert args["--bootnodes"] in (tmp_path / "kubernetes.yaml").read_text()
 
 
+def test_an_address_in_a_flag_named_key_is_no_secret(tmp_path):
+    address = "EPjFWdd5AufqSSqeM2qN1xzybapC8G4wEGGkZwyTDt1v"
+    cluster = meshlab.load("hardened").update("solana", args={"--account-index-exclude-key": address})
+    write_export(cluster.topology, None, tmp_path)
+    assert address in (tmp_path / "kubernetes.yaml").read_text()
+
+
 def test_another_seal_is_refused(tmp_path, starter):
     write_export(starter.topology, None, tmp_path)
     before = read_files(tmp_path)
@@ -50,19 +53,22 @@ def test_another_seal_is_refused(tmp_path, starter):
     assert read_files(tmp_path) == before
 
 
-@pytest.mark.parametrize(
-    ("edit", "resource"),
-    [
-        ({"elastic_ip": False}, "aws_eip."),
-        ({"instance_type": "m6i.4xlarge"}, "aws_instance.cp-3"),
-        ({"address": "10.21.3.12"}, "aws_instance.cp-3"),
-    ],
-)
-def test_a_warning_names_what_opentofu_destroys_ignores_or_refuses(tmp_path, starter, edit, resource):
+def test_omni_gets_new_versions_of_talos_and_kubernetes_in_separate_exports(tmp_path):
+    cluster = meshlab.load("hardened")
+    write_export(cluster.topology, None, tmp_path)
+    first = with_versions(cluster, talos="v1.14.99")
+    both = with_versions(first, kubernetes="v1.36.99")
+    with pytest.raises(CannotPlan, match="one sync"):
+        write_export(both.topology, None, tmp_path)
+    for step in (first, both):
+        write_export(step.topology, None, tmp_path)
+
+
+def test_a_warning_names_the_instance_type_that_opentofu_ignores(tmp_path, starter):
     write_export(starter.topology, None, tmp_path)
-    edited = starter.update("cp-3", **edit).topology
-    assert any(resource in warning for warning in write_export(edited, None, tmp_path).warnings)
-    assert not any(resource in warning for warning in write_export(edited, None, tmp_path).warnings)
+    edited = starter.update("cp-3", instance_type="m6i.4xlarge").topology
+    assert any("type of cp-3" in warning for warning in write_export(edited, None, tmp_path).warnings)
+    assert not any("cp-3" in warning for warning in write_export(edited, None, tmp_path).warnings)
 
 
 def test_the_readme_of_direct_mode_upgrades_kubernetes_before_it_applies_a_config(tmp_path, starter):

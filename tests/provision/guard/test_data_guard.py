@@ -36,7 +36,6 @@ from meshlab.provision.state.connections import Connections
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.destruction import WHEN_PERFORMED, WHEN_UNDONE
 from meshlab.provision.systems.interface import Operation, WaitOperation
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.table import SYSTEMS
@@ -226,8 +225,8 @@ def plan(topology, target, monkeypatch):
 def test_every_operation_declares_what_it_can_destroy():
     operations = [item for system in (*SYSTEMS, verify.SYSTEM) for item in system.operations]
     changing = [item for item in operations if not issubclass(item, WaitOperation)]
-    assert not {item.name for item in changing} - WHEN_PERFORMED.keys()
-    assert not {item.name for item in changing if item.undo is not Operation.undo} - WHEN_UNDONE.keys()
+    assert all(item.destroys for item in changing)
+    assert all(item.destroys_when_undone for item in changing if item.undo is not Operation.undo)
 
 
 def test_wipe_lists_what_is_on_ephemeral_and_where_it_remains(topology, plan):

@@ -75,7 +75,7 @@ def test_refusal_includes_override_phrase(fake_cloud: FakeCloud, cluster: Topolo
 
 def test_guard_agrees_with_simulator(fake_cloud: FakeCloud, cluster: Topology) -> None:
     """Compare the guard's voter count with the simulator's steady state."""
-    from meshlab.simulate import compute_steady_state
+    from meshlab.simulate.run.steady_state import compute_steady_state
 
     masters = [machine.name for machine in cluster.control_plane]
     for size in range(1, 4):

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from fakes.fake_operations import make_plan, make_step
+from meshlab.base.messages.sanitize import join_names
 from meshlab.model import RaftGroup, State, Topology
-from meshlab.model.messages.sanitize import join_names
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import RaftMembers
 from meshlab.provision.plan.step import Effect

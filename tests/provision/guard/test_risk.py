@@ -9,13 +9,13 @@ import numpy as np
 import pytest
 
 from fakes.fake_operations import FakeCloud
-from meshlab.availability.exact.compiling import compile_service
-from meshlab.availability.exact.evaluate import evaluate_probabilities
-from meshlab.availability.exact.structure import raft_group_formula
 from meshlab.model import Distribution, Reliability, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.risk import compute_quorum_loss_probability
 from meshlab.provision.run.approval_summary import format_verdicts
+from meshlab.simulate.availability.exact.compiling import compile_service
+from meshlab.simulate.availability.exact.evaluate import evaluate_probabilities
+from meshlab.simulate.availability.exact.structure import structure
 from support.provision.guard_plans import make_maintenance_plan, make_reboot_step, with_five_voters
 
 HOUR = 3600.0
@@ -31,7 +31,7 @@ def test_risk_matches_exact_availability_model(cluster: Topology, masters: int, 
 
     risk = compute_quorum_loss_probability(cluster, frozenset(voters), group.quorum, duration_s)
 
-    compiled = compile_service(raft_group_formula(cluster, group))
+    compiled = compile_service(structure(cluster, only=[group.name])[group.name])
     unavailable = set(group.voters) - set(voters)
     fallible = (
         {m.name for m in cluster.machines} | {z.name for z in cluster.zones} | {s.name for s in cluster.sites}

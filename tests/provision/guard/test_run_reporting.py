@@ -14,9 +14,9 @@ import typer
 from typer.testing import CliRunner
 
 from fakes.fake_operations import FakeCloud, make_plan, make_small_plan, make_step
-from meshlab.cli import app
 from meshlab.commands.bringup import drift, plan_text, plans, status
 from meshlab.commands.bringup.pause import pause
+from meshlab.commands.cli import app
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import data_file, reference
@@ -137,7 +137,9 @@ def resume_via_status(
         with Journal(workspace.journal) as journal:
             journal.begin(started.run, started.hash, started.purpose, started.serial)
         spec.write_text(spec_now or spec.read_text())
-        output = CliRunner().invoke(app, ["status", str(spec), "--target", str(target_path)]).output
+        status = CliRunner().invoke(app, ["status", str(spec), "--target", str(target_path)])
+        assert status.exit_code == 1, "the run has no runner"
+        output = status.stdout
         argv = shlex.split(
             " ".join(output.partition("to continue: ")[2].partition("\ncannot check")[0].split())
         )

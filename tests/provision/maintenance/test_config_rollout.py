@@ -30,7 +30,6 @@ from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Action
-from meshlab.provision.request import PlanRequest
 from meshlab.provision.run.applied_spec import SpecEdits
 from meshlab.provision.run.user_steps import list_user_steps
 from meshlab.provision.state.ownership import Ownership
@@ -181,7 +180,7 @@ def test_every_member_reboots_for_a_new_peer_address(roll):
 @pytest.mark.parametrize(
     ("patch", "talos", "reported"),
     [
-        (FLANNEL_POLICIES, "v1.13.9", True),
+        (FLANNEL_POLICIES, "v1.13.9", False),  # The run itself updates flannel.
         ("cluster: {proxy: {mode: nftables}}", "v1.13.9", True),
         ("cluster: {coreDNS: {disabled: true}}", "v1.13.9", True),
         ("cluster: {inlineManifests: [{name: a, contents: b}]}", "v1.13.9", True),
@@ -398,24 +397,15 @@ def test_omni_sync_that_was_planned_blindly_leaves_running_machines_alone(tmp_pa
 
 
 @pytest.mark.long
-def test_cluster_wide_changes_in_omni_take_turns_or_need_the_opt_out(tmp_path):
+def test_cluster_wide_changes_in_omni_take_turns(tmp_path):
     with install(tmp_path, "omni") as (site, _):
         original = site.topology
-        policies = replace(original, versions=replace(original.versions, flannel_policies=True))
+        policies = replace(original, versions=replace(original.versions, flannel_policies=False))
         [sync] = list_user_steps(plan_bringup(policies, site.target), policies, SpecEdits())
         assert "manifest-sync" in sync.command
         plan = plan_bringup(replace(original, patches=(InlinePatch(RP_FILTER),)), site.target)
         assert "omni/master-1-config" in plan.ancestors("omni/worker-1-config")
         assert [verdict.step for verdict in Guard(original).refusals(plan)] == ["omni/master-1-config"]
-
-        site.spec.write_text(site.spec.read_text() + "networks: {pods: 10.200.0.0/16}\n")
-        changed = load(site.spec)
-        with pytest.raises(CannotPlan, match="--omni-rollout"):
-            plan_bringup(changed, site.target, drain=False)
-        request = PlanRequest(omni_rollout=True)
-        plan = request.plan(changed, site.target)
-        assert plan["omni/cluster"].caution and plan.edits["omni/cluster"]
-        assert PlanRequest.from_plan(plan, changed) == request
 
 
 @pytest.mark.long

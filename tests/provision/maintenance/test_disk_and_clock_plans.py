@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.guard import data
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.connections import Connections
 from meshlab.provision.systems.talos.calls import EtcdMembership
 from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport

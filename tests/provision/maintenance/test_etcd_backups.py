@@ -59,9 +59,9 @@ def test_plan_says_when_nothing_backs_up_etcd(cluster, hourly, target):
         plan = plan_bringup(topology, target, mode, compare_live=False)
         return " ".join(line for line in format_approval_notices(plan, topology) if "backups" in line)
 
-    assert "--snapshot etcd" in read_notices(hourly, "direct")
+    assert "etcd and Vault" in read_notices(hourly, "direct")
     assert "backup-every" in read_notices(cluster, "omni")
-    assert not read_notices(hourly, "omni")
+    assert "etcd" not in read_notices(hourly, "omni")
 
 
 @pytest.mark.parametrize("mode", ["direct", "omni"])

@@ -16,11 +16,6 @@ from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos import rebooting
 
 
-def test_machines_that_reboot_together_cannot_be_drained(cluster, target):
-    with pytest.raises(InputError, match="--drain"):
-        plan_reboot(cluster, target, ["worker-1", "worker-2"], at_once=True, drain=True)
-
-
 def test_a_machine_cannot_be_listed_twice(cluster, target):
     with pytest.raises(InputError, match="--reboot"):
         plan_reboot(cluster, target, ["worker-1", "worker-1"], drain=True)
@@ -42,11 +37,6 @@ def test_the_next_machine_waits_for_the_recovery_of(cluster, target, machine, wa
     plan = plan_reboot(cluster, target, [machine, "worker-2"], drain=True)
     assert f"talos/reboot-{machine}" in plan.ancestors(wait)
     assert wait in plan.ancestors("kubernetes/drain-worker-2")
-
-
-def test_parallel_reboots_end_with_a_wait_for_the_workloads(cluster, target):
-    plan = plan_reboot(cluster, target, ["worker-1", "worker-2"], at_once=True)
-    assert {"talos/ready-worker-1", "talos/ready-worker-2"} <= plan.ancestors("kubernetes/workloads-after")
 
 
 def test_an_upgrade_that_was_rolled_back_does_not_reboot_again(cluster, target):

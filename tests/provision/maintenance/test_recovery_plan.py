@@ -9,7 +9,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.provision.guard.guard import Guard
@@ -17,6 +16,7 @@ from meshlab.provision.maintenance.recovery import etcd as recover
 from meshlab.provision.maintenance.recovery.etcd import EtcdNodeState, plan_recovery
 from meshlab.provision.maintenance.snapshots import plan_snapshot
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.approval import format_approval_phrase
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos import calls

@@ -14,9 +14,9 @@ from meshlab.api.provisioning.options import build_request
 from meshlab.commands.bringup.exact_commands import exact_refusals, fill_in_commands
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.model.messages.replacement import list_replacement_commands
 from meshlab.model.spec import dump
 from meshlab.model.topology import UnknownComponent
+from meshlab.model.worker_replacement import list_replacement_commands
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.maintenance import replacement, running_workers
 from meshlab.provision.maintenance.retire import plan_retirement

@@ -7,7 +7,6 @@ from dataclasses import replace
 
 import pytest
 
-from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.live.vault import Seal
@@ -19,6 +18,7 @@ from meshlab.provision.maintenance.rotation.seal import PodSealState, add_migrat
 from meshlab.provision.maintenance.rotation.shares import plan_rekey
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.steps import add_vault_steps
 from support.provision.operation_context import make_context

@@ -7,7 +7,6 @@ from dataclasses import replace
 
 import pytest
 
-from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.provision.guard.guard import Guard
@@ -17,6 +16,7 @@ from meshlab.provision.maintenance import retire
 from meshlab.provision.maintenance.retire import plan_retirement
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.connections import Connections
 from support.workload_clusters import make_rack
 

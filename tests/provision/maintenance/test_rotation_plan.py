@@ -9,7 +9,6 @@ import pytest
 import meshlab
 from fakes.chain_objects import deploy
 from fakes.talos_site import shared_bundle
-from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import Topology
@@ -18,6 +17,7 @@ from meshlab.provision.maintenance.rotation import ca, jwt
 from meshlab.provision.maintenance.rotation.ca import plan_rotation
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.connections import TALOS_SECRETS
 from meshlab.provision.systems.kubernetes.secrets import JWT
 from meshlab.provision.systems.operations import create_operation

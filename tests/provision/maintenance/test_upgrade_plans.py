@@ -7,9 +7,9 @@ from itertools import pairwise
 
 import pytest
 
-from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.target import Target
 from meshlab.model import InputError, State, Topology, Workload
+from meshlab.model.components.settings import AcceptedRisk
 from meshlab.provision.bringup import destroy
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance.reboot import plan_reboot
@@ -18,6 +18,7 @@ from meshlab.provision.maintenance.upgrade import get_upgrade_target, plan_upgra
 from meshlab.provision.maintenance.upgrade_path import require_compatible_versions, require_supported_path
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.run.approval_summary import format_cautions
 from meshlab.provision.run.timelines import build_planned_timeline
 
@@ -111,17 +112,36 @@ def test_omni_upgrade_downtimes_do_not_overlap(cluster: Topology, target: Target
     assert all(before[1] <= after[0] for before, after in pairwise(downtimes))
 
 
+def with_talos_1_12(cluster: Topology) -> Topology:
+    return replace(cluster, versions=replace(cluster.versions, talos="v1.12.11", kubernetes="v1.35.4"))
+
+
+def with_kms_seal(cluster: Topology) -> Topology:
+    components = tuple(
+        replace(item, seal="awskms") if isinstance(item, Workload) else item for item in cluster.components
+    )
+    return replace(cluster, components=components)
+
+
+def test_omni_does_not_upgrade_a_talos_that_would_reboot_past_a_sealed_vault(
+    cluster: Topology, target: Target
+) -> None:
+    older = with_talos_1_12(cluster)
+    with pytest.raises(CannotPlan, match=r"awskms.*upgrade-seals-vault"):
+        plan_upgrade(older, replace(target, mode="omni"), "talos", compare_live=False)
+    assert plan_upgrade(older, replace(target, mode="direct"), "talos", compare_live=False).steps
+
+
 def test_omni_upgrade_warns_about_remaining_risks(cluster: Topology, target: Target) -> None:
     """Before 1.13, Talos drains the node itself, and reboots after 5 minutes regardless of disruption budgets."""
-    older = replace(cluster, versions=replace(cluster.versions, talos="v1.12.11", kubernetes="v1.35.4"))
-    with_kms_seal = tuple(
-        replace(item, seal="awskms") if isinstance(item, Workload) else item for item in cluster.components
+    older = replace(
+        with_talos_1_12(cluster), accepted_risks=(AcceptedRisk("upgrade-seals-vault", "Attended."),)
     )
     warnings = {}
     for name, topology in (
         ("held", cluster),
         ("late", older),
-        ("none", replace(cluster, components=with_kms_seal)),
+        ("none", with_kms_seal(with_talos_1_12(cluster))),
     ):
         plan = plan_upgrade(topology, replace(target, mode="omni"), "talos", compare_live=False)
         warnings[name] = format_cautions(plan)
@@ -129,6 +149,15 @@ def test_omni_upgrade_warns_about_remaining_risks(cluster: Topology, target: Tar
     assert warnings["held"] != warnings["late"] and "5 minutes" in warnings["late"][0]
     assert "Vault" not in warnings["none"][0]
     assert all("Omni controls the order" in lines[0] for lines in warnings.values())
+
+
+@pytest.mark.parametrize(("mode", "system"), [("direct", "kubernetes"), ("omni", "omni")])
+def test_each_kubelet_waits_for_the_replica_of_the_last(
+    cluster: Topology, target: Target, mode: str, system: str
+) -> None:
+    plan = plan_upgrade(cluster, replace(target, mode=mode), "kubernetes", compare_live=False)
+    for earlier, later in pairwise(worker.name for worker in cluster.workers):
+        assert f"kubernetes/workloads-after-{earlier}" in plan.ancestors(f"{system}/kubelet-{later}")
 
 
 def test_resume_command_is_derived_from_plan(cluster: Topology, target: Target) -> None:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.maintenance.recovery.vault import plan_vault_recovery
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.request import PlanRequest
 
 
 def stub_pod_states(monkeypatch: pytest.MonkeyPatch, *states: str) -> None:

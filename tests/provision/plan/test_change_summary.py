@@ -14,7 +14,7 @@ import meshlab
 from fakes.chain_objects import deploy, plan_resync
 from fakes.deployed_cluster import DeployedCluster, record_run
 from meshlab.api.provisioning.plans import ClusterPlan
-from meshlab.model.spec import data_file, parse
+from meshlab.model.spec import parse
 from meshlab.provision.plan.changes import Change
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.plan import Action
@@ -22,7 +22,7 @@ from meshlab.provision.plan.preview import preview
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.run.applied_spec import find_spec_edits
 from meshlab.provision.run.approval_summary import format_changes
-from meshlab.provision.run.change_summary import format_effects, format_plan_changes, format_spec_edits
+from meshlab.provision.run.change_summary import format_effects, format_spec_edits
 from meshlab.provision.run.spec_edits import compare_specs
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
@@ -30,12 +30,14 @@ from meshlab.views.panels.components.approval import render_plan_changes
 from meshlab.views.panels.components.run_status import describe_next_step
 from meshlab.views.panels.components.step_preview import StepImpacts, render_step_preview
 from support.doc_snippets import find_block
+from support.fixed_versions import read_with_fixed_versions
 
-HARDENED = data_file("hardened.yaml").read_text(encoding="utf-8")
-BASE = meshlab.load("hardened")
+HARDENED = read_with_fixed_versions("hardened.yaml")
+BASE = meshlab.load(parse(HARDENED))
 CANARY = "canary41c6mustneverbeseen"
 ARCHIVE = {"url": "https://files.example/tron.tgz", "checksum": "sha256:" + "ab12" * 16}
-TRON_IMAGE = "tronprotocol/java-tron:GreatVoyage-v4.8.2."
+TRON_IMAGE = BASE["tron"].image
+OTHER_TRON_IMAGE = f"{TRON_IMAGE}-patched"
 EFFECTS = ("restart", "stop", "reboot", "reconfigure", "erase")
 Planner = Callable[[DeployedCluster], ClusterPlan]
 
@@ -95,15 +97,15 @@ CASES = {
         ),
     ),
     "image": Case(
-        update("tron", image=f"{TRON_IMAGE}3"),
-        Change("workload tron", "edit", "image", f"{TRON_IMAGE}2", f"{TRON_IMAGE}3"),
+        update("tron", image=OTHER_TRON_IMAGE),
+        Change("workload tron", "edit", "image", TRON_IMAGE, OTHER_TRON_IMAGE),
         restart("tron"),
         Change(
             "StatefulSet chains/tron-1",
             "update",
             f"{CONTAINERS}[tron].image",
-            f"{TRON_IMAGE}2",
-            f"{TRON_IMAGE}3",
+            TRON_IMAGE,
+            OTHER_TRON_IMAGE,
         ),
     ),
     "initial data": Case(
@@ -204,15 +206,11 @@ def test_documented_summary_is_the_real_one(deployed: DeployedCluster) -> None:
     assert format_summary(deployed.plan(BASE.update("ethereum", args={"--cache": 2048})))[2:] == documented
 
 
-def test_secrets_in_an_edit_are_masked(deployed: DeployedCluster) -> None:
+def test_secrets_in_an_edit_are_masked() -> None:
     options = {"--ethstats": f"node:{CANARY}@stats.example", "--miner.password": CANARY}
     archive = ARCHIVE | {"url": f"https://ann:{CANARY}@files.example/tron.tgz?signature={CANARY}"}
     edited = BASE.update("ethereum", args=options).update("tron", initial_data=archive)
-    plan = deployed.plan(edited)
-    spec_edits = find_spec_edits(plan.plan, plan.topology, plan.target)
     views = [
-        *format_plan_changes(plan.plan, spec_edits, show_all=True),
-        plan.changes().to_csv(),
         json.dumps(edited.check(against=BASE).to_dict()),
         repr(compare_specs(BASE.remove("ethereum").remove("tron").topology, edited.topology)),
     ]

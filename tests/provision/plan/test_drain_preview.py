@@ -17,8 +17,9 @@ from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.protection.prediction import predict_interruptions
-from meshlab.simulate import parse_scenario, simulate
 from meshlab.simulate.layers.pod_history import PodHistory
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.file import parse_scenario
 from support.workload_clusters import make_app, make_rack
 
 ONE_AT_A_TIME = DisruptionBudget(max_unavailable=1)

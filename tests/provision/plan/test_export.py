@@ -2,22 +2,28 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
+import re
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from fakes.omni_site import with_machine_class
+from meshlab import load
 from meshlab.importers import import_design
 from meshlab.live import yaml_text
+from meshlab.live.talos.extensions import parse_schematic_id
 from meshlab.live.target import Target
 from meshlab.model import Disk, Firewall, Topology
 from meshlab.model.spec.load import data_file, parse
 from meshlab.provision import planner
-from meshlab.provision.export.files import KUBERNETES_FILE, TERRAFORM_FILE, export_files
+from meshlab.provision.export.files import KUBERNETES_FILE, README_FILE, TERRAFORM_FILE
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.systems.omni.exporting import OMNI_TEMPLATE_FILE
+from support.exports import export_files
+from support.provision.aws_designs import with_scaling_groups
 
 
 @pytest.fixture(autouse=True)
@@ -30,7 +36,8 @@ def test_export_round_trips(cluster: Topology, tmp_path: Path) -> None:
     for name in (OMNI_TEMPLATE_FILE, TERRAFORM_FILE):
         (tmp_path / name).write_text(files[name])
     imported = import_design(tmp_path / OMNI_TEMPLATE_FILE, tmp_path / TERRAFORM_FILE)
-    assert export_files(imported.topology, Target.live(), "omni")[TERRAFORM_FILE] == files[TERRAFORM_FILE]
+    again = export_files(imported.topology, Target.live(), "omni")
+    assert json.loads(again[TERRAFORM_FILE])["resource"] == json.loads(files[TERRAFORM_FILE])["resource"]
     assert {machine.name for machine in imported.topology.machines} == {m.name for m in cluster.machines}
 
 
@@ -106,4 +113,54 @@ def test_terraform_name_collision_is_refused() -> None:
     text = data_file("reference.yaml").read_text()
     cluster = parse(text.replace("master-1", "a.b").replace("master-2", "a_b"))
     with pytest.raises(CannotPlan, match=r"duplicate Terraform resource aws_instance\.a_b"):
+        export_files(cluster, Target.live(), "direct")
+
+
+def test_flux_substitutes_no_variable_in_a_script() -> None:
+    objects = yaml_text.load_all(
+        export_files(load("hardened").topology, Target.live(), "omni")[KUBERNETES_FILE]
+    )
+    key = "kustomize.toolkit.fluxcd.io/substitute"
+    substituted = [item for item in objects if item["metadata"].get("annotations", {}).get(key) != "disabled"]
+    assert "${" in json.dumps(objects)
+    assert substituted and "$" not in json.dumps(substituted)
+
+
+def test_terraform_checks_each_stated_zone_id(cluster: Topology) -> None:
+    cluster = cluster.with_component(replace(cluster["us-east-1b"], zone_id=""))
+    data = json.loads(export_files(cluster, Target.live(), "omni")[TERRAFORM_FILE])["data"]
+    conditions = {
+        zone["name"]: zone["lifecycle"]["postcondition"]["condition"]
+        for zone in data["aws_availability_zone"].values()
+    }
+    assert conditions == {
+        "us-east-1a": '${self.zone_id == "use1-az1"}',
+        "us-east-1c": '${self.zone_id == "use1-az6"}',
+    }
+
+
+def test_the_readme_attaches_each_instance_to_its_group(cluster: Topology) -> None:
+    files = export_files(with_scaling_groups(cluster), Target.live(), "omni")
+    outputs = json.loads(files[TERRAFORM_FILE])["output"]
+    attached = re.findall(r"attach-instances \S+=(\S+) .*tofu output -raw ([\w-]+)", files[README_FILE])
+    assert {group: outputs[name]["value"] for group, name in attached} == {
+        f"hybrid/{machine.name}": f"${{aws_instance.{machine.name}.id}}" for machine in cluster.control_plane
+    }
+
+
+def test_the_readme_registers_the_schematic_of_each_installer() -> None:
+    cluster = parse(data_file("reference.yaml").read_text() + "\nextensions: [siderolabs/iscsi-tools]\n")
+    files = export_files(cluster, Target.live(), "direct")
+    uploads = set(re.findall(r"--data-binary @(\S+)", files[README_FILE]))
+    # Image Factory names a schematic by the SHA-256 of its canonical text.
+    registered = {hashlib.sha256(files[name].encode()).hexdigest() for name in uploads}
+    for machine in cluster.machines:
+        first, *_ = yaml_text.load_all(files[f"talos/{machine.name}.yaml"])
+        assert parse_schematic_id(first["machine"]["install"]["image"]) in registered
+
+
+def test_a_direct_export_refuses_a_patch_that_needs_a_key() -> None:
+    patch = {"apiVersion": "v1alpha1", "kind": "KubeServiceAccountConfig", "accepted": {"audiences": ["api"]}}
+    cluster = load("hardened").update("master-1", patches=[patch]).topology
+    with pytest.raises(CannotPlan, match="KubeServiceAccountConfig, which needs"):
         export_files(cluster, Target.live(), "direct")

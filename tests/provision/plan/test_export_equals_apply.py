@@ -24,12 +24,14 @@ from meshlab.model.components.settings import Monitoring
 from meshlab.model.spec import dump, reference
 from meshlab.model.spec.load import parse
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.export.files import README_FILE, export_files
+from meshlab.provision.export.files import README_FILE
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.approval_summary import format_change_count, list_writes
+from meshlab.provision.systems.chains.running import DeployedChains
 from meshlab.provision.systems.talos.config_drift import diff_machine_config
 from meshlab.views.panels.components.step_preview import StepImpacts, render_step_preview
 from support import needs
+from support.exports import export_files
 from support.provision.sent_configs import render_config
 
 INSTALLER = "registry.example/installer:v1.12.6"
@@ -102,7 +104,7 @@ def vary_spec(cluster: Topology) -> Iterator[tuple[str, Topology]]:
 @pytest.mark.parametrize("mode", ["direct", "omni"])
 def test_every_field_that_changes_an_apply_changes_the_export(mode: Any) -> None:
     def list_settings(topology: Topology) -> dict[str, Any]:
-        plan = plan_bringup(topology, Target.live(), mode, compare_live=False, for_export=True)
+        plan = plan_bringup(topology, Target.live(), mode, compare_live=False, exported=DeployedChains())
         return {step.id: step.settings for step in list_writes(plan)}
 
     applied = list_settings(reference())
@@ -164,7 +166,7 @@ def test_talosctl_generates_the_applied_config_from_the_export(keys: dict[str, A
         settings=replace(cluster.settings, allow_scheduling=True, cert_sans=("api.example",)),
     )
     files = export_files(cluster, Target.live(), "direct")
-    (tmp_path / "talos").mkdir()
+    (tmp_path / "talos" / "schematics").mkdir(parents=True)
     for name, text in (files | {"secrets.yaml": shared_bundle().to_yaml().reveal()}).items():
         (tmp_path / name).write_text(text)
     plan = plan_bringup(cluster, Target.live(), "direct", compare_live=False)

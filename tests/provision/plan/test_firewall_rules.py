@@ -247,6 +247,16 @@ def test_without_kubespan_the_ports_between_nodes_must_be_open(target):
         preview(edit(rack, "nodes", rules=(rules[1],)), target)
 
 
+def test_the_shared_security_group_exposes_no_port_that_an_instance_closes(starter, target):
+    shared = starter["cp-firewall"]
+    own = replace(shared, name="own", machines=("cp-3",))
+    topology = edit(starter.with_component(own), "cp-firewall", machines=("cp-1", "cp-2"))
+    assert build_ingress_rules(PlanBuilder(topology, target))
+    rules = (*shared.rules, FirewallRule("tcp", (443, 443), (ANYWHERE,)))
+    with pytest.raises(CannotPlan, match="cp-3 would have TCP 443 open"):
+        build_ingress_rules(PlanBuilder(edit(topology, "cp-firewall", rules=rules), target))
+
+
 def test_the_security_group_admits_operators_and_peers(starter, target):
     topology = with_chain(starter, "tron", "cp-1")
     rules = build_ingress_rules(PlanBuilder(topology, target))

@@ -59,7 +59,6 @@ def test_legacy_run_resumes_unless_failed_or_changed(mode: Mode, cluster: Topolo
     workspace.run(old.run).topology.write_text(dump(cluster))
     target.save(workspace.run(old.run).target)
     assert plan_bringup(cluster, target, compare_live=False).run == old.run
-    assert plan_bringup(cluster, target, compare_live=False, revoke_root=True).run != old.run
     edited = cluster.with_component(replace(cluster["worker-1"], address="10.40.0.99"))
     assert plan_bringup(edited, target, compare_live=False).run != old.run
     with Lease(workspace) as journal:

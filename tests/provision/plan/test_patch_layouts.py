@@ -21,7 +21,6 @@ from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.model.spec import load
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.export.files import export_files
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.machine_settings import (
     PlannedCluster,
@@ -29,10 +28,11 @@ from meshlab.provision.plan.machine_settings import (
 )
 from meshlab.provision.plan.settings import read_settings
 from meshlab.provision.systems.omni import steps
-from meshlab.provision.systems.omni.exporting import OMNI_PATCHES_FILE
+from meshlab.provision.systems.omni.exporting import OMNI_TEMPLATE_FILE
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos.patches.references import read_patch_texts
 from support.doc_snippets import find_block
+from support.exports import export_files
 from support.provision.sent_configs import render_config
 
 OLD, NEW = "v1.13.9", "v1.14.1"
@@ -101,7 +101,7 @@ def write_spec(folder: Path, patch: str, cni: str = "flannel") -> Topology:
 @pytest.fixture
 def omni(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
     """The status of the cluster in Omni. Without an `initial_talos_version`, Omni does not answer."""
-    status = SimpleNamespace(initial_talos_version=NEW)
+    status = SimpleNamespace(initial_talos_version=NEW, config_version_contract="")
 
     @contextmanager
     def connect(*arguments: Any) -> Any:
@@ -243,15 +243,19 @@ def test_a_refusal_cites_the_patch_and_its_example_works(
 
 def test_an_omni_export_converts_and_refuses_as_a_plan_does(tmp_path, target) -> None:
     cluster = write_spec(tmp_path, "cluster: {apiServer: {env: {A: hunter2}, extraArgs: {event-ttl: 2h}}}")
-    [resource] = yaml_text.load_all(export_files(cluster, target, "omni")[OMNI_PATCHES_FILE])
+    documents = yaml_text.load_all(export_files(cluster, target, "omni")[OMNI_TEMPLATE_FILE])
+    [patch] = (
+        item for document in documents for item in document.get("patches", ()) if item["name"] != "meshlab"
+    )
     expected = to_document("KubeAPIServerConfig, extraArgs: {event-ttl: 2h}, env: {A: REDACTED}")
-    assert yaml_text.load_all(resource["spec"]["data"]) == yaml_text.load_all(expected)
+    assert yaml_text.load_all(patch["inline"]) == yaml_text.load_all(expected)
     with pytest.raises(InputError):
         export_files(write_spec(tmp_path, EXTRA_MOUNT), target, "omni")
 
 
 def test_a_direct_export_moves_the_settings_that_a_document_replaces(tmp_path, target) -> None:
     cluster = write_spec(tmp_path, "\n---\n".join(to_document(document) for _, document in EQUIVALENTS[:8]))
+    cluster = cluster.with_component(replace(cluster.orchestrator, disk_encryption=False))
     settings = plan_bringup(cluster, target, "direct", compare_live=False)["talos/cp-config"].settings
     unpatched = render_config({**settings, "node": {**settings["node"], "patches": []}})
     files = export_files(cluster, target, "direct")

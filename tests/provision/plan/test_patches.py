@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -19,7 +18,6 @@ from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.model.spec import data_file, load
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.export.files import export_files
 from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.machine_settings import (
@@ -38,6 +36,7 @@ from meshlab.provision.systems.talos.disks import OccupiedDisk, check_disks
 from meshlab.provision.systems.talos.patches.references import hide_patch_secrets, store_patches
 from meshlab.provision.systems.talos.settings import uses_kubespan
 from support.doc_snippets import find_block
+from support.exports import export_files
 
 SPEC = """\
 meshlab: v1
@@ -196,7 +195,7 @@ def test_secrets_are_masked_in_errors_from_talos(tmp_path: Path, target: Target)
     assert "hunte" not in shown and "/var/a" in shown
 
 
-def test_omni_gets_patches_per_machine_unless_they_are_already_shared(tmp_path: Path, target: Target) -> None:
+def test_omni_gets_patches_per_machine(tmp_path: Path, target: Target) -> None:
     more = "patches: [all.yaml]\ngroups: [{name: g, machines: [wk], patches: [{machine: {sysctls: {c.d: 1.10}}}]}]"
     step = preview(write_spec(tmp_path, "machine: {sysctls: {a.b: 0644}}", more), target, "omni")[
         "omni/cluster"
@@ -204,18 +203,10 @@ def test_omni_gets_patches_per_machine_unless_they_are_already_shared(tmp_path: 
     template = SyncOmniCluster.from_step(step).template
     with open_context(target, "lab") as context:
         patches = build_patches(context, template, {"cp": "1", "wk": "2"})
-        shared = SimpleNamespace(
-            **vars(patches[0]) | {"id": "300-cluster-lab-user-meshlab", "phase": "running"}
-        )
-        continued = build_patches(context, template, {"cp": "1", "wk": "2"}, [shared])
     assert [(patch.id, patch.spec.data.split()[-1]) for patch in patches] == [
         ("500-cm-1-user-meshlab", "0644"),
         ("500-cm-2-user-meshlab", "0644"),
         ("501-cm-2-user-meshlab", "1.10"),
-    ]
-    assert [(patch.id, patch.spec.data.split()[-1]) for patch in continued] == [
-        ("300-cluster-lab-user-meshlab", "0644"),
-        ("500-cm-2-user-meshlab", "1.10"),
     ]
 
 

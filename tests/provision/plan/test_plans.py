@@ -26,6 +26,7 @@ from meshlab.provision.state.records import find_open_intent
 from meshlab.provision.systems.aws.steps import build_plan_policy
 from meshlab.provision.systems.kubernetes.objects import diff_manifest
 from meshlab.provision.systems.operations import create_operation
+from support.exports import save_without_backups
 
 
 @pytest.fixture
@@ -50,9 +51,6 @@ def test_bootstrap_and_verification_wait_for_voters(plan: Plan) -> None:
 
 def test_direct_plan_warns_that_it_bypasses_omni(plan: Plan, cluster: Topology, target: Target) -> None:
     assert "--mode omni" in format_approval_notices(plan, cluster)[0]
-    assert cluster.orchestrator is not None
-    locked = cluster.with_component(replace(cluster.orchestrator, disk_encryption=True))
-    assert "without disk encryption" in format_approval_notices(plan, locked)[0]
     assert format_approval_notices(destroy(cluster, target, compare_live=False), cluster) == []
 
 
@@ -130,8 +128,10 @@ def test_dependency_cycle_is_reported(plan: Plan) -> None:
 
 def test_control_plane_reboots_must_be_sequential(cluster: Topology, target: Target) -> None:
     masters = ["master-1", "master-2"]
-    assert Guard(cluster).refusals(plan_reboot(cluster, target, masters)) == ()
-    refused = Guard(cluster).refusals(plan_reboot(cluster, target, masters, at_once=True))
+    plan = plan_reboot(cluster, target, masters)
+    assert Guard(cluster).refusals(plan) == ()
+    reboots = tuple(replace(plan[f"talos/reboot-{name}"], needs=()) for name in masters)
+    refused = Guard(cluster).refusals(replace(plan, steps=reboots))
     assert "no quorum" in refused[0].reason and "vault" in refused[0].reason
 
 
@@ -186,7 +186,7 @@ def test_real_target_can_be_planned_without_credentials(
         monkeypatch.delenv(f"AWS_{name}", raising=False)
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     monkeypatch.setattr("meshlab.live.access.router.AccessRouter.dial", lambda self, machine: "127.0.0.1")
-    plan_command(data_file("reference.yaml"), "live")
+    plan_command(save_without_backups("reference", tmp_path / "reference.yaml"), "live")
     output = " ".join(capsys.readouterr().out.split())
     assert "(no AWS credentials found: run `aws sso login`" in output
     assert "+0.00 USD per month, and up to 456" in output
@@ -209,7 +209,7 @@ def test_policy_generation_makes_no_live_calls(
     output_dir = tmp_path / "policies"
     target.save(target_file)
     plan_command(data_file("reference.yaml"), str(target_file), policy=True, output=output_dir, as_json=True)
-    files = {file.name: file.read_text() for file in output_dir.iterdir()}
+    files = {file.name: file.read_text() for file in output_dir.glob("[!.]*")}
     assert files == json.loads(capsys.readouterr().out) and set(files) == {
         "iam.json",
         "rbac.yaml",

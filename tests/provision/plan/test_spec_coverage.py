@@ -55,7 +55,7 @@ DESCRIPTIVE_FIELDS = {
     " optional_needs inferred_from not_ready not_started object containers request_rules"
     " requests_per_second max_requests_per_second planned_restarts software_faults bad_changes dns_outages service_time"
     " request_timeout max_load max_latency daily_low queueing abandoned_requests request_retries"
-    " connections proxy response_size",
+    " connections proxy response_size survives",
     "group": "technology machines autoscaler max_nodes max_cores max_memory",
     "versions": "etcd omni",  # Talos bundles etcd, and meshlab does not install Omni
 }
@@ -97,6 +97,7 @@ VALID_VALUES = {
     "consensus_args": (("--more", "1"),),
     "files": (str(Path(meshlab.__file__).with_name("py.typed")),),
     "run_as_user": 2000,
+    "flannel_policies": False,
     "expose": Exposure("NodePort", ("10.50.0.0/24",)),
     "extra_ports": (ExtraPort("more", 10000),),
     "initial_data": InitialData("https://files.example/data.tgz", "md5:" + "0" * 32),
@@ -119,15 +120,19 @@ def iter_mutations(cluster: Topology) -> Iterator[tuple[str, str, Topology]]:
     """Yield the kind, the field and the changed topology for each field that is not descriptive."""
     parts = [(name, getattr(cluster, name)) for name in ("networks", "settings", "versions")]
     for kind, part in (*parts, *((component.kind, component) for component in cluster.components)):
-        exempt = f"name reliability gaps assumed source {DESCRIPTIVE_FIELDS.get(kind, '')}".split()
+        exempt = (
+            f"name reliability gaps assumed stated_defaults source {DESCRIPTIVE_FIELDS.get(kind, '')}".split()
+        )
         for name in (field.name for field in fields(part) if field.name not in exempt):
-            value = VALID_VALUES.get(name) or mutate_value(getattr(part, name))
+            value = VALID_VALUES[name] if name in VALID_VALUES else mutate_value(getattr(part, name))
             assert value is not None, f"add {name} to VALID_VALUES"
             new = replace(part, **{name: value})
             yield (
                 kind,
                 name,
-                cluster.with_component(new) if kind in c.KINDS else replace(cluster, **{kind: new}),
+                cluster.with_component(new)
+                if isinstance(new, c.Component)
+                else replace(cluster, **{kind: new}),
             )
 
 
@@ -291,6 +296,7 @@ def test_workloads_wait_for_external_cni(cluster: Topology, target: Target) -> N
 
 
 def test_network_policies_depend_on_cni_support(cluster: Topology, target: Target) -> None:
+    cluster = replace(cluster, versions=replace(cluster.versions, flannel_policies=False))
     plan = plan_bringup(cluster, target, compare_live=False)
     assert not [step.id for step in plan if "network-policy" in step.id]
     assert any("flannel does not enforce" in line for line in format_approval_notices(plan, cluster))

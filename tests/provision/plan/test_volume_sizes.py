@@ -11,10 +11,10 @@ from meshlab.live.target import Target
 from meshlab.model import Disk
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.doctor.checklist import _check_spec
-from meshlab.provision.export.files import export_files
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.unapplied import describe_unapplied_settings
+from support.exports import export_files
 
 
 def run_spec_checks(topology, target):

@@ -10,6 +10,7 @@ from unittest.mock import patch
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
+from kubernetes.client import ApiClient, Configuration
 
 import meshlab
 from meshlab.live.target import Target
@@ -167,7 +168,7 @@ def test_undeployable_workloads_are_refused(
         preview(cluster, target, **changes)
 
 
-def test_the_kms_seal_becomes_the_shamir_seal_with_a_notice(target: Target) -> None:
+def test_a_preview_has_the_shamir_seal_and_says_so(target: Target) -> None:
     starter = meshlab.starter()
     vault = next(workload for workload in starter.workloads if workload.seal == "awskms")
     plans, notices = [], []
@@ -176,6 +177,14 @@ def test_the_kms_seal_becomes_the_shamir_seal_with_a_notice(target: Target) -> N
         notices.append([line for line in format_approval_notices(plans[-1], cluster) if "Shamir" in line])
     assert plans[0].steps == plans[1].steps
     assert [len(lines) for lines in notices] == [1, 0]
+
+
+def test_the_kms_seal_is_refused_before_a_foreign_cluster_is_called() -> None:
+    client = ApiClient(Configuration(host="https://127.0.0.1:1"))
+    with patch.object(client.rest_client.pool_manager, "request", side_effect=AssertionError("a call")):
+        live = meshlab.starter().bind(kubernetes=client)
+        with pytest.raises(CannotPlan, match="Set `seal: shamir`"):
+            live.plan(only="workloads")
 
 
 @pytest.mark.parametrize("plan", [plan_workloads, plan_workload_removal])

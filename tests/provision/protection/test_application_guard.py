@@ -349,7 +349,8 @@ def test_the_first_step_that_takes_each_node_down_is_guarded(cluster, target):
     direct = plan_upgrade(cluster, target, "talos", compare_live=False)
     assert list(find_guarded_steps(direct)) == [f"kubernetes/drain-{m.name}" for m in cluster.machines]
     omni = plan_upgrade(cluster, replace(target, mode="omni"), "talos", compare_live=False)
-    assert list(find_guarded_steps(omni)) == ["omni/talos-version"]
+    drains = [f"kubernetes/drain-{worker.name}" for worker in cluster.workers]
+    assert list(find_guarded_steps(omni)) == ["omni/talos-version", *drains]
     resources = {p.resource for p in create_operation(omni["kubernetes/workloads-before"]).permissions()}
     assert {"volumes.longhorn.io", "poddisruptionbudgets.policy"} <= resources
 
@@ -377,8 +378,9 @@ def test_a_pod_that_waits_for_its_node_is_predicted_to_be_down_longest(target):
 
 
 def test_an_omni_plan_names_the_replicas_that_it_cannot_protect(cluster, target):
-    topology = cluster.with_component(make_app("ledger", "worker-1 worker-2", controller="statefulset"))
-    for mode, count in (("omni", 1), ("direct", 0)):
+    for mode, role, count in (("omni", "master", 1), ("omni", "worker", 0), ("direct", "master", 0)):
+        ledger = make_app("ledger", f"{role}-1 {role}-2", controller="statefulset")
+        topology = cluster.with_component(ledger)
         plan = plan_upgrade(topology, replace(target, mode=mode), "talos", compare_live=False)
         notices = format_protection_notices(plan, topology)
         assert sum("PodDisruptionBudget" in line and "ledger" in line for line in notices) == count

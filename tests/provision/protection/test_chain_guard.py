@@ -6,6 +6,7 @@ import time
 from contextlib import nullcontext
 from copy import deepcopy
 from dataclasses import replace
+from itertools import pairwise
 from types import SimpleNamespace
 
 import pytest
@@ -15,7 +16,6 @@ from fakes.chain_objects import deploy, make_builder
 from fakes.manifests import build_chain_affinity
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.target import TargetTimeouts
-from meshlab.model.components import Orchestrator
 from meshlab.model.components.workload import Exposure
 from meshlab.model.constraints import DisruptionBudget
 from meshlab.model.profiles.deployment import SERVICE_LABEL
@@ -271,7 +271,7 @@ def test_each_drain_waits_for_a_spare_that_lost_its_label(target, monkeypatch, o
     elif operation == "upgrade":
         plan = plan_upgrade(HARDENED, replace(target, mode="direct"), "talos", compare_live=False)
     elif operation == "Omni upgrade":
-        plan, step = plan_omni_upgrade(HARDENED, target), "omni/talos-version"
+        plan = plan_omni_upgrade(HARDENED, target)
     else:
         plan = plan_retirement(HARDENED, target, ["worker-3"])
 
@@ -377,17 +377,34 @@ def plan_omni_upgrade(spec, target):
     return plan_upgrade(spec, replace(target, mode="omni"), "talos", compare_live=False)
 
 
-def test_omni_upgrade_applies_the_budgets_first(target):
-    plan = plan_omni_upgrade(HARDENED, target)
-    assert {f"kubernetes/{chain}-budget" for chain in CHAINS} <= plan.ancestors("omni/talos-version")
-    predictions = {item.application: item for item in predict_interruptions(plan, HARDENED)}
+def with_talos_1_12(spec):
+    versions = replace(spec.versions, talos="v1.12.6", kubernetes="v1.34.3", flannel_policies=None)
+    return replace(spec, versions=versions)
+
+
+def put_tron_on_control_plane(**changes):
+    return edit_tron(machines=("master-1", "master-2"), **changes)
+
+
+@pytest.mark.parametrize("spec", [HARDENED, with_talos_1_12(HARDENED)], ids=["current", "1.12"])
+def test_omni_upgrades_each_worker_after_the_last_replica_serves(target, spec):
+    plan = plan_omni_upgrade(spec, target)
+    assert plan["omni/talos-version"].read_operation().locked_addresses == [m.address for m in spec.workers]
+    for earlier, later in pairwise(worker.name for worker in spec.workers):
+        steps = {f"kubernetes/workloads-after-{earlier}", f"kubernetes/drain-{later}"}
+        assert steps <= plan.ancestors(f"omni/upgrade-{later}")
+    predictions = {item.application: item for item in predict_interruptions(plan, spec)}
     assert [(predictions[chain].seconds, predictions[chain].risk) for chain in CHAINS] == [(0.0, "")] * 3
 
 
 @pytest.mark.parametrize(("placement", "admitted"), [("3 6", True), ("3* 6", False)])
 def test_an_omni_upgrade_needs_a_new_block_from_every_replica(target, placement, admitted):
+    """Omni paces only the control plane, so both replicas must run there."""
+    spec = HARDENED
+    for name in ("worker-3", "worker-6"):
+        spec = spec.with_component(replace(spec.machine(name), role="control-plane"))
     cluster = TronCluster(target, placement)
-    assert cluster.admits(plan_omni_upgrade(HARDENED, target), "omni/talos-version") is admitted
+    assert cluster.admits(plan_omni_upgrade(spec, target), "omni/talos-version", spec) is admitted
 
 
 @pytest.mark.parametrize(("placement", "minimum"), [("3", None), ("3 6!", 1), ("3 5 6", 2)])
@@ -403,9 +420,11 @@ def test_omni_upgrade_promises_nothing_that_it_cannot_ensure(target):
         predictions = predict_interruptions(plan_omni_upgrade(spec, target), spec)
         return {item.application: item.seconds for item in predictions if item.risk}
 
-    legacy = replace(HARDENED, versions=replace(HARDENED.versions, talos="v1.12.6", kubernetes="v1.34.3"))
-    [omni] = legacy.get_components(Orchestrator)
-    serial, parallel = predict(legacy), predict(legacy.with_component(replace(omni, workers_at_once=2)))
-    assert set(serial) == set(CHAINS)
-    assert parallel["solana"] > serial["solana"] > 0
-    assert set(predict(edit_tron(disruption_budget=DisruptionBudget(min_available=0)))) == {"tron"}
+    spec = put_tron_on_control_plane()
+    assert "kubernetes/tron-budget" in plan_omni_upgrade(spec, target).ancestors("omni/talos-version")
+    assert not predict(spec)
+    with pytest.raises(CannotPlan, match="tron has several replicas on control-plane nodes"):
+        predict(with_talos_1_12(spec))
+    assert set(predict(put_tron_on_control_plane(disruption_budget=DisruptionBudget(min_available=0)))) == {
+        "tron"
+    }

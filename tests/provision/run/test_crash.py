@@ -39,7 +39,7 @@ def test_killed_run_resumes_and_acts_exactly_once(
     fake_cloud: FakeCloud,
     cluster: Topology,
     target: Target,
-    fake_runner: tuple[str, str],
+    fake_runner: tuple[str, ...],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -81,7 +81,7 @@ def test_replaced_hung_runner_creates_no_duplicate(
     fake_cloud: FakeCloud,
     cluster: Topology,
     target: Target,
-    fake_runner: tuple[str, str],
+    fake_runner: tuple[str, ...],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -112,7 +112,7 @@ def test_unverifiable_irreversible_step_needs_operator(
     fake_cloud: FakeCloud,
     cluster: Topology,
     target: Target,
-    fake_runner: tuple[str, str],
+    fake_runner: tuple[str, ...],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -130,7 +130,7 @@ def test_unverifiable_irreversible_step_needs_operator(
 
 @pytest.mark.long
 def test_concurrent_commands_share_one_run(
-    fake_cloud: FakeCloud, cluster: Topology, target: Target, fake_runner: tuple[str, str]
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, fake_runner: tuple[str, ...]
 ) -> None:
     plan = make_small_plan(fake_cloud.path)
     with ThreadPoolExecutor(6) as pool:
@@ -140,7 +140,7 @@ def test_concurrent_commands_share_one_run(
 
 
 def test_late_runner_leaves_finished_run_unchanged(
-    fake_cloud: FakeCloud, cluster: Topology, target: Target, fake_runner: tuple[str, str]
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, fake_runner: tuple[str, ...]
 ) -> None:
     """A finished run must not return to "running", even briefly."""
     plan = make_small_plan(fake_cloud.path)
@@ -156,7 +156,7 @@ def test_late_runner_leaves_finished_run_unchanged(
 
 
 def test_running_the_cell_again_attaches_and_applies_nothing(
-    fake_cloud: FakeCloud, cluster: Topology, target: Target, fake_runner: tuple[str, str]
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, fake_runner: tuple[str, ...]
 ) -> None:
     plan = make_small_plan(fake_cloud.path)
     assert approve_and_start(plan, cluster, target, fake_runner).wait() is Outcome.DONE
@@ -172,7 +172,7 @@ def test_next_plan_resolves_superseded_intent(
     fake_cloud: FakeCloud,
     cluster: Topology,
     target: Target,
-    fake_runner: tuple[str, str],
+    fake_runner: tuple[str, ...],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

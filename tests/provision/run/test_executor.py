@@ -137,7 +137,7 @@ def test_failed_verification_is_rechecked_on_resume(fake_cloud: FakeCloud, targe
 
 
 def test_no_secret_reaches_plan_journal_log_or_exception(
-    fake_cloud: FakeCloud, target: Target, cluster: Topology, fake_runner: tuple[str, str]
+    fake_cloud: FakeCloud, target: Target, cluster: Topology, fake_runner: tuple[str, ...]
 ) -> None:
     plan = make_plan(make_step(fake_cloud.path, "init", "secret"))
     with open_journal(target) as journal:
@@ -155,7 +155,7 @@ def test_no_secret_reaches_plan_journal_log_or_exception(
 
 
 def test_held_run_waits_until_resumed(
-    fake_cloud: FakeCloud, target: Target, cluster: Topology, fake_runner: tuple[str, str]
+    fake_cloud: FakeCloud, target: Target, cluster: Topology, fake_runner: tuple[str, ...]
 ) -> None:
     plan = make_plan(
         make_step(fake_cloud.path, "first", "slow"), make_step(fake_cloud.path, "second", "named", "first")

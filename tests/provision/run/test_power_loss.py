@@ -52,7 +52,7 @@ def test_power_loss_repeats_no_step_and_loses_no_key(
     disk: LoopDisk,
     fake_cloud: FakeCloud,
     cluster: Topology,
-    fake_runner: tuple[str, str],
+    fake_runner: tuple[str, ...],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

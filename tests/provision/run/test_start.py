@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 
 from fakes.fake_operations import FakeCloud, make_fast_target, make_plan, make_step
 from meshlab.api.provisioning.plans import ClusterPlan
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.live.checks import CheckResult
 from meshlab.live.clients import Clients
 from meshlab.live.target import Target

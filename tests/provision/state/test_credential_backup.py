@@ -93,7 +93,7 @@ def test_export_needs_approval_and_writes_private_files(real_target_file: str, t
         credentials(SPEC, real_target_file, folder)
     assert not folder.exists()
     credentials(SPEC, real_target_file, folder, approve="credentials hybrid")
-    assert {f.name: f.stat().st_mode & 0o777 for f in folder.iterdir()} == {
+    assert {f.name: f.stat().st_mode & 0o777 for f in folder.glob("[!.]*")} == {
         "kubeconfig": 0o600,
         "talosconfig": 0o600,
     }

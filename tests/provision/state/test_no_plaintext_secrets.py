@@ -84,7 +84,7 @@ def test_killed_runner_leaves_no_plaintext_secret(
     fake_cloud: FakeCloud,
     cluster: Topology,
     target: Target,
-    fake_runner: tuple[str, str],
+    fake_runner: tuple[str, ...],
     tmp_path: Path,
     short_tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from meshlab.base.folders import durable
 from meshlab.commands.bringup.credentials import restore
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import InputError
 from meshlab.model.spec import data_file
-from meshlab.provision.state import durable
 from meshlab.provision.state.lease import Lease
 from meshlab.provision.state.secret_store import SecretStore, SecretStoreError
 from meshlab.provision.state.workspace import Workspace

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import re
 import subprocess
 import tempfile
 import time
@@ -23,6 +24,7 @@ from meshlab.emulate.processes.binaries import version
 from meshlab.live.registry import ImageReference, RegistryError, fetch_architectures
 from meshlab.live.registry_auth import RegistryLogin
 from meshlab.live.secret import Secret
+from meshlab.model.profiles.geth import GETH, HEAD_SCRIPT
 from meshlab.provision.manifests import probe
 from meshlab.provision.systems.chains.sync_status import measure_sync_status
 from support import needs, vault_servers
@@ -68,12 +70,15 @@ def test_geth_accepts_the_generated_flags_and_probes(http: requests.Session, hea
     container = planned["spec"]["template"]["spec"]["containers"][0]
     rpc = free_port()
     engine = free_port()
+    metrics = free_port()
     with tempfile.TemporaryDirectory() as folder:  # A short path: it holds the IPC socket.
         root = Path(folder)
         url = f"http://127.0.0.1:{rpc}"
 
         def localize(words: Sequence[str]) -> list[str]:
-            moved = (word.replace("/data/", f"{root}/").replace("/jwt/", f"{root}/") for word in words)
+            moved = (
+                re.sub("/(data|jwt|tmp)/", f"{root}/", word.replace("6060", str(metrics))) for word in words
+            )
             return [word.replace("0.0.0.0", "127.0.0.1") for word in moved]
 
         def run_probe() -> subprocess.CompletedProcess[str]:
@@ -101,14 +106,23 @@ def test_geth_accepts_the_generated_flags_and_probes(http: requests.Session, hea
             genesis = json.loads(dumped.stdout) | {"timestamp": hex(int(time.time() + WAIT_TIMEOUT_S))}
             (root / "genesis.json").write_text(json.dumps(genesis))
             subprocess.run(
-                localize([geth, "--datadir", "/data/geth", "init", "/data/genesis.json"]), check=True
+                [geth, *localize(["--datadir", "/data/geth", "init", "/data/genesis.json"])], check=True
             )
         startup = url + container["startupProbe"]["httpGet"]["path"]
         assert run_probe().returncode == 1
-        with run_server([geth, *localize(container["args"]), *isolated], root / "log", http, startup):
+        arguments = [word for word in container["args"] if word != "--mainnet" or head == "mainnet genesis"]
+        with run_server([geth, *localize(arguments), *isolated], root / "log", http, startup):
             until((root / "geth/geth.ipc").exists, "the IPC socket")
-            until(lambda: ("genesis" in run_probe().stdout) is not fresh, "the expected head")
+            until(lambda: ("s old" if fresh else "genesis") in run_probe().stdout, "the expected head")
             assert (run_probe().returncode == 0) is fresh
+            if fresh:
+                busybox = needs.find_program("busybox") or needs.skip("BusyBox")
+                script = f"{busybox} {localize([GETH.height_command])[0]}"
+                line = subprocess.check_output(["sh", "-c", script], env={"PATH": os.defpath}, text=True)
+                assert re.fullmatch(r"chain_head_block [1-9]\d*\n", line)
+                indexing = "var eth = {getBlock: web3.eth.getBlock, syncing: {txIndexRemainingBlocks: 9}};"
+                console = [geth, "attach", "--exec", indexing + HEAD_SCRIPT, "--datadir", root / "geth"]
+                assert subprocess.check_output(console, text=True).split()[1] == "indexing"
             service = {"Host": "ethereum.chains.svc"}
             proxy: Any = SimpleNamespace(
                 request=lambda *_, body: http.post(url, json=body, headers=service).json()

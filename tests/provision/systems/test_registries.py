@@ -12,6 +12,7 @@ import pytest
 from fakes.oci_registry import FakeRegistry, serve_registry, write_auth_file
 from fakes.omni_site import OmniSite
 from fakes.talos_site import TalosTestSite, call
+from meshlab.base.errors import InputError
 from meshlab.live.checks import CheckResult
 from meshlab.live.omni import resources as types
 from meshlab.live.registry import ImageReference, RegistryError
@@ -19,7 +20,7 @@ from meshlab.live.registry_auth import DOCKER_HUB, read_logins
 from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.model.errors import InputError
+from meshlab.model.spec.inline_patch import InlinePatch
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.step import Step
@@ -225,7 +226,7 @@ def test_every_image_in_the_plan_is_required(cluster: Topology, tmp_path: Path) 
     planned = {item["image"] for pod in pods for item in (*pod["containers"], *pod.get("initContainers", ()))}
     assert len(planned) == 6 and planned <= required.keys()
     assert {item.rpartition("/")[2].partition(":")[0] for item in required.keys() - planned} == {
-        *("installer", "kubelet", "etcd", "coredns", "flannel", "pause"),
+        *("installer", "kubelet", "etcd", "coredns", "flannel", "kube-network-policies", "pause"),
         *("kube-proxy", "kube-apiserver", "kube-scheduler", "kube-controller-manager"),
     }
 
@@ -266,25 +267,61 @@ def assert_masked_drift(probe: Probe) -> None:
     assert "canary" not in probe.reason + repr([edit.masked() for edit in probe.differs])
 
 
+def write_logins(directory: Path, password: str) -> str:
+    """Write a login for Docker Hub, which the reference pulls from, and one for a registry that it does not name."""
+    auths = {"docker.io": password, "unused.example": "canary-unused"}
+    path = directory / "auth.json"
+    path.write_text(
+        json.dumps({"auths": {host: {"username": "u", "password": text} for host, text in auths.items()}})
+    )
+    return str(path)
+
+
+@pytest.mark.parametrize(
+    ("image", "patches", "expected"),
+    [
+        ("tronprotocol/java-tron:1", (), (DOCKER_HUB,)),
+        ("unused.example/java-tron:1", (), (DOCKER_HUB, "unused.example")),
+        (
+            "tronprotocol/java-tron:1",
+            ("machine: {registries: {mirrors: {ghcr.io: {endpoints: ['https://unused.example/v2']}}}}",),
+            (DOCKER_HUB, "unused.example"),
+        ),
+    ],
+)
+def test_machines_get_only_the_logins_in_use(cluster, target, tmp_path, image, patches, expected):
+    target = replace(target, registry_auth_file=write_logins(tmp_path, PASSWORD))
+    cluster = cluster.with_component(replace(cluster.workload("tron"), image=image))
+    cluster = replace(cluster, patches=tuple(map(InlinePatch, patches)))
+    assert images.list_used_logins(PlanBuilder(cluster, target)) == expected
+
+
 def test_direct_logins_rotate_without_leaking(cluster: Topology, target: Target, tmp_path: Path) -> None:
-    target = replace(target, registry_auth_file=write_auth_file(tmp_path, "r.example", PASSWORD))
+    target = replace(target, registry_auth_file=write_logins(tmp_path, PASSWORD))
     plan = plan_bringup(cluster, target, compare_live=False)
     assert "canary" not in json.dumps(plan.to_dict())
 
     async def scenario(site: TalosTestSite, context: OperationContext, step: Step) -> None:
         await single_control_plane.wait_for_probe(step, context, Found, lambda probe: not probe.differs)
         assert get_passwords(site.site.machines["master-2"].config) == [PASSWORD]
-        write_auth_file(tmp_path, "r.example", ROTATED)
+        write_logins(tmp_path, ROTATED)
         assert_masked_drift(await single_control_plane.wait_for_probe(step, context, Found))
         await call(create_operation(step).perform, context)
         assert get_passwords(site.site.machines["master-2"].config) == [ROTATED]
+
+        operation = create_operation(step)
+        without_logins = step.with_operation(
+            replace(operation, cluster=replace(operation.cluster, registry_logins=()))
+        )
+        edits = await call(create_operation(without_logins).pending_edits, context)
+        assert len(list(images.describe_withdrawn_logins(replace(plan, edits={step.id: edits})))) == 1
 
     single_control_plane.run_on_control_plane(tmp_path, target, plan["talos/master-2-config"], scenario)
 
 
 @pytest.mark.long
 def test_omni_logins_are_applied_and_removed(cluster: Topology, target: Target, tmp_path: Path) -> None:
-    target = replace(target, registry_auth_file=write_auth_file(tmp_path, "r.example", PASSWORD))
+    target = replace(target, registry_auth_file=write_logins(tmp_path, PASSWORD))
     step = make_omni_cluster_step(cluster, target, "master-1", "worker-1")
 
     def scenario(omni: OmniSite, context: OperationContext) -> None:
@@ -293,7 +330,7 @@ def test_omni_logins_are_applied_and_removed(cluster: Topology, target: Target, 
             lambda: get_passwords(omni.master.config) == get_passwords(omni.worker.config) == [PASSWORD],
             "the login",
         )
-        write_auth_file(tmp_path, "r.example", ROTATED)
+        write_logins(tmp_path, ROTATED)
         assert_masked_drift(create_operation(step).probe(context))
         create_operation(replace(step, intent="remove")).undo(context)
         assert not any("canary" in patch.spec.data for patch in omni.client.resources(types.CONFIG_PATCH))
@@ -341,6 +378,8 @@ def test_files_written_by_docker_login(cluster, target, tmp_path, hosts, status)
     file = tmp_path / "config.json"
     file.write_text(json.dumps({"auths": {host: {"username": "u", "password": host} for host in hosts}}))
     target = replace(target, registry_auth_file=str(file))
+    image = "123456789012.dkr.ecr.eu-west-1.amazonaws.com/java-tron:1"
+    cluster = cluster.with_component(replace(cluster.workload("tron"), image=image))
     result = images.check_images(make_context(target), PlanBuilder(cluster, target))[0]
     assert (result.id, result.status) == ("image.credentials", status)
     assert [login.password.reveal() for login in read_logins(str(file)).values()] == hosts[:1]

@@ -102,7 +102,7 @@ def test_only_real_plans_announce_probe_pods(cluster: Topology, target: Target, 
     result = run_probe_checks(emulated, make_api_context(target, None))
     assert result["holds"] and get_probe_statuses(result) == ["not run"] * 3
     for text in (result["said"], verify.format_verdict({verify.VERIFY_STEP_ID: result})):
-        assert "5" in text and "not run" in text
+        assert "6" in text and "not run" in text
 
 
 def test_an_unapproved_run_makes_no_call(step: Step, target: Target) -> None:
@@ -197,7 +197,7 @@ def test_broken_dns_or_network_fails_and_leaves_no_pod(
 def test_a_wrong_mtu_waits_for_the_user_if_talos_can_set_it(
     lab, api, step, cluster, target, monkeypatch, talos, mtu, verdict
 ):
-    topology = replace(cluster, versions=replace(cluster.versions, talos=talos))
+    topology = replace(cluster, versions=replace(cluster.versions, talos=talos, flannel_policies=False))
     settings = plan_bringup(topology, target, compare_live=False)[step.id].settings
     monkeypatch.setattr(lab.runtime, "run", lambda *_: ExecResult(output=f"{mtu}\n".encode()))
     result = run_probe_checks(
@@ -231,8 +231,7 @@ def test_flannel_policies_need_their_container(cluster, target, synced):
     }
     ctx = make_api_context(target, SimpleNamespace(list=lambda *_: [flannel]))
     (check,) = verification.check_flannel_policies(ctx, VerificationSubject([], expectations))
-    assert (check.holds, "upgrade-k8s" in check.command) == (synced, not synced)
-    assert not check.is_blocking
+    assert (check.holds, check.is_blocking) == (synced, not synced)
 
 
 def test_an_unschedulable_probe_fails_and_leaves_no_pod(

@@ -15,7 +15,7 @@ from typer.testing import CliRunner
 import meshlab
 from fakes.awslab import lab, make_lab  # noqa: F401
 from fakes.fake_operations import CANARY, make_plan, make_step
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.emulate.aws.iam.policies import IamRequest, allows
 from meshlab.live.aws import keys
 from meshlab.live.aws.errors import AwsError, ErrorKind

@@ -8,10 +8,10 @@ from dataclasses import replace
 import pytest
 
 from fakes.team import TOPOLOGY, Team, make_lost_response, make_outage
+from meshlab.base.formats import NewerFormat
 from meshlab.live.aws.bucket import ConditionsIgnored
 from meshlab.live.state_location import PASSPHRASE_VARIABLE
 from meshlab.model import InputError
-from meshlab.model.formats import NewerFormat
 from meshlab.provision.ownership import NotOwned
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.run import handover
@@ -19,7 +19,10 @@ from meshlab.provision.run.status import read_run_status
 from meshlab.provision.state.journal import Fenced, JournalError
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.revision import StaleState
+from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.shared.sync import BucketUnavailable, SyncRecord
+from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
+from meshlab.provision.state.workspace import Workspace
 
 
 @pytest.fixture
@@ -212,6 +215,21 @@ def test_new_key_locks_out_the_old_passphrase(team):
         assert team.bob.apply("reboot").outcome is Outcome.DONE
     with pytest.raises(InputError):
         team.alice.plan("reboot")
+
+
+def test_new_key_reaches_a_colleagues_snapshots(team):
+    def read_keys(operator):
+        entries = SecretStore.for_workspace(Workspace.locate(operator.target, TOPOLOGY.name)).read_all()
+        return [value for name, value in sorted(entries.items()) if name.startswith("copies/key")]
+
+    workspace = Workspace.ensure(team.alice.target, TOPOLOGY.name)
+    team.alice.apply("init")
+    EncryptedSnapshotStore(workspace, SecretStore.for_workspace(workspace)).save("etcd-1", [b"data"])
+    [old] = read_keys(team.alice)
+    handover.share_state(TOPOLOGY, team.alice.target, new_key=True)
+    team.bob.apply("reboot")
+    new, kept = read_keys(team.bob)
+    assert kept == old != new
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from fakes.fake_operations import make_plan
 from fakes.team import TOPOLOGY, Team
 from meshlab.api.live.cluster_status import ClusterStatus
 from meshlab.api.live.managed_state import read_managed_state
+from meshlab.importers.snapshot import Snapshot
 from meshlab.model import InputError
-from meshlab.model.snapshot import Snapshot
 from meshlab.provision.notices import UNCHECKED_REVISION_MESSAGE, describe_unreachable_steps
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.run import handover, start
@@ -74,11 +74,11 @@ def test_accepting_the_loss_makes_the_other_copy_stale(team):
         team.bob.plan("reboot")
 
 
-def test_run_without_the_lease_warns_and_its_copy_is_recognized_as_diverged(team):
+def test_recovery_without_the_lease_warns_and_its_copy_is_recognized_as_diverged(team):
     team.bob.apply("reboot")
     team.is_lease_reachable = False
-    team.alice.apply("rekey")
-    run = team.alice.apply("rekey")
+    team.alice.apply("rekey", purpose="recovery")
+    run = team.alice.apply("rekey", purpose="recovery")
     assert handover.NO_LEASE_WARNING in team.alice.warnings
     assert run.records()[0].kind is RecordKind.RUN
     team.is_lease_reachable = True

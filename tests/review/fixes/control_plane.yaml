@@ -50,4 +50,6 @@ kubernetes-talos-mismatch:
   - {versions: {talos: v1.13.9}}
 untested-version: [{accepted-risks: [{rule: untested-version, reason: We rehearsed it.}]}]
 etcd-too-old: [{versions: {etcd: null}}]
+talos-lacks-security-fixes: [{versions: {talos: v1.14.8}}]
+firewall-blocks-omni-tunnel: [{versions: {talos: v1.14.8}}]
 omni-asks-through-masters: [{versions: {omni: v1.7.0}}]

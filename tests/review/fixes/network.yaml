@@ -45,7 +45,7 @@ node-ports-public:
   - {firewalls: {around-workers: {rules: [*wireguard]}}}
 overlay-slash-24: [{overlay: {claimed-prefix: null}}]
 nat-peers-cannot-meet: [&public {machines: {worker-2: {nat: false, public-address: true}}}]
-mtu-pod-overlay: [{versions: {talos: v1.14.1}}, {versions: {cni: calico}}]
+mtu-pod-overlay: [{versions: {talos: v1.14.9}}, {versions: {cni: calico}}]
 underlay-mtu-too-small: [{overlay: {mtu: 1412}}]
 clear-text-bypass: [{overlay: {allow-down-peer-bypass: false}}]
 doubly-wrapped-pods: [{overlay: {advertise-kubernetes-networks: false}}]

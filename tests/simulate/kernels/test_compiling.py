@@ -9,8 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.model.environment.user_cache import get_user_cache_dir
-
 KERNEL = """
 import sys
 from meshlab.simulate.kernels.compiling import compiled
@@ -39,12 +37,3 @@ def test_concurrent_processes_compile_once(tmp_path: Path) -> None:
             process.stdin.close()
         results_and_compilations = sorted(process.stdout.read().split() for process in (first, second))
     assert results_and_compilations == [["42", "0"], ["42", "1"]]
-
-
-def test_cache_of_an_earlier_release_stays_in_use(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("HOME", str(tmp_path))
-    monkeypatch.delenv("XDG_CACHE_HOME")
-    monkeypatch.setattr("platformdirs.user_cache_path", lambda *_, **__: tmp_path / "Library/Caches/meshlab")
-    assert get_user_cache_dir() == tmp_path / "Library/Caches/meshlab"
-    (tmp_path / ".cache/meshlab").mkdir(parents=True)
-    assert get_user_cache_dir() == tmp_path / ".cache/meshlab"

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from fakes.timer_group import TimerGroup
-from meshlab.model.distribution import Distribution
+from meshlab.base.distribution import Distribution
 from meshlab.simulate.raft.timed.environment import ElectionEvent, Leadership, RaftEnvironment
 from meshlab.simulate.raft_groups.hashicorp import HashicorpGroup
 from meshlab.simulate.tracks import Track

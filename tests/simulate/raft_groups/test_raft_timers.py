@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from fakes.timer_group import TimerGroup
-from meshlab.model.distribution import Distribution
+from meshlab.base.distribution import Distribution
 from meshlab.simulate.raft_groups.hashicorp import HashicorpGroup
 from support.raft_conditions import kill, make_healthy_environment
 

@@ -6,8 +6,9 @@ import pytest
 
 from meshlab.model import State
 from meshlab.model.spec import reference
-from meshlab.simulate import Fault, Scenario, simulate
 from meshlab.simulate.layers.clients import get_client_intervals
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 FULL = Fault.fill("etcd", 60.0, 600.0)
 

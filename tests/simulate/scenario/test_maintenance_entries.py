@@ -6,8 +6,10 @@ import pytest
 
 from meshlab.model import InputError
 from meshlab.model.spec import reference
-from meshlab.simulate import Fault, Scenario, parse_scenario, simulate
+from meshlab.simulate.run.run import simulate
 from meshlab.simulate.scenario.dump import dump_scenario
+from meshlab.simulate.scenario.file import parse_scenario
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 WORKERS = ("worker-1", "worker-2", "worker-3")
 

@@ -7,8 +7,9 @@ import pytest
 import meshlab
 from meshlab.model import InputError, State, Timeline
 from meshlab.model.spec import reference
-from meshlab.simulate import parse_scenario, simulate
+from meshlab.simulate.run.run import simulate
 from meshlab.simulate.scenario.dump import dump_scenario
+from meshlab.simulate.scenario.file import parse_scenario
 
 
 def simulate_timelines(fault: str) -> tuple[Timeline, ...]:

@@ -8,11 +8,12 @@ from typing import Any
 import pytest
 
 import meshlab
-from meshlab.model.errors import InputError
-from meshlab.simulate import Fault, Scenario, load_scenario, parse_scenario, simulate
+from meshlab.base.errors import InputError
 from meshlab.simulate.layers.traffic import Traffic, TrafficHistory
+from meshlab.simulate.run.run import simulate
 from meshlab.simulate.scenario.dump import dump_scenario
-from meshlab.simulate.scenario.scenario import collect_effects
+from meshlab.simulate.scenario.file import load_scenario, parse_scenario
+from meshlab.simulate.scenario.scenario import Fault, Scenario, collect_effects
 
 HARDENED = meshlab.load("hardened").topology
 FAULTS = (

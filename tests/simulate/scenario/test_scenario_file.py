@@ -9,7 +9,9 @@ import pytest
 from meshlab.model import InputError, Topology
 from meshlab.model.components import Kms
 from meshlab.model.spec import data_file, reference
-from meshlab.simulate import Fault, Scenario, load_scenario, parse_scenario, simulate
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.file import load_scenario, parse_scenario
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 
 @pytest.fixture(scope="module")

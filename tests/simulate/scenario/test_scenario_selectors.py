@@ -6,16 +6,16 @@ from pathlib import Path
 
 import pytest
 
+from meshlab.base.errors import InputError
 from meshlab.model import Topology
-from meshlab.model.errors import InputError
 from meshlab.model.spec import load, parse, reference
-from meshlab.simulate import load_scenario, parse_scenario
 from meshlab.simulate.scenario.bundled import (
     NotApplicable,
-    bundled_names,
+    bundled_files,
     bundled_scenarios,
     inapplicable_scenarios,
 )
+from meshlab.simulate.scenario.file import load_scenario, parse_scenario
 from meshlab.simulate.scenario.selectors import select
 
 
@@ -65,7 +65,7 @@ def test_targets_and_leaders_on_the_reference_cluster() -> None:
 def test_each_bundled_scenario_applies_or_has_a_reason(nodes: int) -> None:
     scenarios = bundled_scenarios(build_rack(nodes))
     reasons = inapplicable_scenarios(build_rack(nodes))
-    assert sorted([*scenarios, *reasons]) == list(bundled_names())
+    assert sorted([*scenarios, *reasons]) == list(bundled_files())
     assert ("lose-two-masters" in scenarios) == (nodes == 5)
     assert "zone" in reasons["lose-zone"] and "worker" in reasons["lose-worker-disk"]
     rolling = scenarios["rolling-reboot-masters"]

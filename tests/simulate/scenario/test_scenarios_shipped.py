@@ -11,8 +11,10 @@ import pytest
 
 from meshlab.model import SERVICES, State, Timeline, Topology
 from meshlab.model.spec import data_file, reference
-from meshlab.parameters import Parameters
-from meshlab.simulate import Prediction, load_scenario, simulate
+from meshlab.simulate.parameters import Parameters
+from meshlab.simulate.run.prediction import Prediction
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.file import load_scenario
 
 CHAINS = ("solana", "ethereum", "tron")
 
@@ -155,9 +157,9 @@ def test_rebooted_node_waits_for_discovery() -> None:
 
 
 def test_disk_loss_needs_replacement_and_full_sync() -> None:
-    """The pod cannot move. An NVMe swap takes a median of 4 h, and a geth sync takes 4-8 h."""
+    """The pod cannot move. An NVMe swap takes a median of 4 h, and a geth sync one of 10 h."""
     outlook = predict("lose-worker-disk").services["ethereum"]
-    assert 6 * 3600 < outlook.p50 < 14 * 3600
+    assert 10 * 3600 < outlook.p50 < 18 * 3600
     for timeline in predict("lose-worker-disk").timelines:
         assert list_states(timeline, "ethereum")[:3] == ["up", "down", "syncing"]
         assert all(timeline.downtime(s) == 0 for s in SERVICES if s != "ethereum")

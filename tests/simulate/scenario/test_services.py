@@ -8,7 +8,8 @@ import pytest
 
 from meshlab.model import InputError, State, Timeline, Topology
 from meshlab.model.spec import reference
-from meshlab.simulate import parse_scenario, simulate
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.file import parse_scenario
 
 UP = State.UP
 DEGRADED = State.DEGRADED

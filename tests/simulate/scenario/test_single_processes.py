@@ -10,11 +10,13 @@ import pytest
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.components import Workload
 from meshlab.model.spec import reference as read_reference
-from meshlab.parameters import Parameters
-from meshlab.simulate import Fault, Scenario, parse_scenario, simulate
 from meshlab.simulate.layers.clients import get_client_intervals
 from meshlab.simulate.layers.faults import apply_faults
 from meshlab.simulate.layers.processes import build_etcd_outages
+from meshlab.simulate.parameters import Parameters
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.file import parse_scenario
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 from meshlab.simulate.streams import RandomStreams
 
 LEADERS = {"etcd": "master-1", "vault": "master-1"}

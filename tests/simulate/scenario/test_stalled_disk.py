@@ -8,8 +8,9 @@ import pytest
 
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.spec import reference as read_reference
-from meshlab.simulate import Fault, Scenario, simulate
 from meshlab.simulate.layers.clients import get_client_intervals
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 LEADERS = {"etcd": "master-1", "vault": "master-1"}
 

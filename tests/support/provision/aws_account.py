@@ -13,6 +13,7 @@ from unittest.mock import patch
 import pytest
 
 from fakes.awslab import BackgroundLoop
+from meshlab.base.single_flight import SingleFlightCache
 from meshlab.emulate.aws.cloud import AwsCloud
 from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.settings import INSTANT, AwsSettings
@@ -35,7 +36,6 @@ from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.aws.calls import CLUSTER_TAG
 from meshlab.provision.systems.aws.steps import add_aws_removal_steps, add_aws_steps, add_leftover_check
 from meshlab.provision.systems.context import OperationContext
-from meshlab.single_flight import SingleFlightCache
 from support.clock import WAIT_TIMEOUT_S, until
 
 

@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 import meshlab
 from fakes import oci_registry, talos_site
 from fakes.awslab import BackgroundLoop
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.emulate.aws.cloud import AwsCloud
 from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.settings import INSTANT, AwsSettings
@@ -36,6 +36,7 @@ DATA_DISK = DiskSpec("nvme0n1", 4 * 10**12, serial="N77")
 SPEC = """
 meshlab: v1
 name: shop
+versions: {talos: v1.13.9, kubernetes: v1.36.3}
 sites:
   - {name: dc, place: datacentre, network: RACKS.0/24}
   - {name: us-east-1, place: aws-region, region: us-east-1, network: 10.20.0.0/16, zones: [ZONE]}  # aws

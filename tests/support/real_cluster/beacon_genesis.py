@@ -6,8 +6,12 @@ The layout is that of the consensus specs (mainnet preset). The validators have 
 from __future__ import annotations
 
 import hashlib
+import json
 import struct
+import uuid
 from pathlib import Path
+
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
 Point = tuple[int, int]
 
@@ -15,6 +19,7 @@ SLOT_S = 6
 VALIDATORS = 32
 _STAKE_GWEI = 32 * 10**9
 _NEVER = 2**64 - 1
+_PASSWORD = "public test keys"
 _EMPTY_BODY_ROOT = bytes.fromhex("74b4bb048d39c75f175fbb2311062eb9867d79b712907f39544fcaf2d7e1b433")
 # The group order, field and generator of the curve BLS12-381.
 _ORDER = 0x73EDA753299D7D483339D80809A1D80553BDA402FFFE5BFEFFFFFFFF00000001
@@ -60,10 +65,13 @@ def _add_points(first: Point, second: Point) -> Point:
     return x, (slope * (x1 - x) - y1) % _PRIME
 
 
+def _derive_secret(index: int) -> int:
+    return int.from_bytes(hashlib.sha256(index.to_bytes(32, "little")).digest(), "little") % _ORDER
+
+
 def _derive_public_key(index: int) -> bytes:
-    secret = int.from_bytes(hashlib.sha256(index.to_bytes(32, "little")).digest(), "little") % _ORDER
     point = (_X, _Y)
-    for bit in f"{secret:b}"[1:]:
+    for bit in f"{_derive_secret(index):b}"[1:]:
         point = _add_points(point, point)
         if bit == "1":
             point = _add_points(point, (_X, _Y))
@@ -116,3 +124,33 @@ def write_network(folder: Path, chain_id: int, block_hash: bytes, genesis_time: 
     )
     (folder / "genesis.ssz").write_bytes(state)
     (folder / "config.yaml").write_text(_CONFIG.format(slot_s=SLOT_S, chain_id=chain_id))
+
+
+def _build_keystore(index: int) -> dict:
+    """Return a validator's keystore (EIP-2335). The keys are public, so one round of PBKDF2 is enough."""
+    salt, nonce = bytes(32), bytes(15) + b"\x01"
+    key = hashlib.pbkdf2_hmac("sha256", _PASSWORD.encode(), salt, 1)
+    cipher = Cipher(algorithms.AES(key[:16]), modes.CTR(nonce))
+    encrypted = cipher.encryptor().update(_derive_secret(index).to_bytes(32))
+    derivation = {"dklen": 32, "c": 1, "prf": "hmac-sha256", "salt": salt.hex()}
+    checksum = hashlib.sha256(key[16:] + encrypted).hexdigest()
+    return {
+        "version": 4,
+        "uuid": str(uuid.UUID(int=index)),
+        "pubkey": _derive_public_key(index).hex(),
+        "crypto": {
+            "kdf": {"function": "pbkdf2", "params": derivation, "message": ""},
+            "checksum": {"function": "sha256", "params": {}, "message": checksum},
+            "cipher": {"function": "aes-128-ctr", "params": {"iv": nonce.hex()}, "message": encrypted.hex()},
+        },
+    }
+
+
+def write_keystores(folder: Path) -> None:
+    """Write the validators' keys and passwords into the data folder of Lighthouse's validator client."""
+    (folder / "secrets").mkdir(parents=True)
+    for keystore in map(_build_keystore, range(VALIDATORS)):
+        name = f"0x{keystore['pubkey']}"
+        (folder / "validators" / name).mkdir(parents=True)
+        (folder / "validators" / name / "voting-keystore.json").write_text(json.dumps(keystore))
+        (folder / "secrets" / name).write_text(_PASSWORD)

@@ -24,7 +24,6 @@ NETWORK = f"""
 node.p2p.version = 8484
 node.discovery {{ enable = false, persist = false }}
 node.minParticipationRate = 0
-node.metrics.prometheus.enable = true
 genesis.block {{
   timestamp = "0"
   parentHash = "{hashlib.sha256(b"meshlab").hexdigest()}"

@@ -26,7 +26,7 @@ def find_haproxy() -> str:
 
 
 def run_trials(trials: Mapping[Path, Trial]) -> None:
-    """Run all trials at once, each in its folder. A trial needs a proxy, and a kill, a freeze or a spike."""
+    """Run all trials at once, each in its folder. A trial needs a proxy, and a kill or a spike."""
     if not all(map(needs.find_program, ("unshare", "ip"))):
         needs.skip("unshare and ip")
     if subprocess.run([*_ISOLATE, "true"], check=False).returncode:
@@ -56,7 +56,8 @@ def _prepare(folder: Path, trial: Trial) -> driver.Run:
     folder.mkdir(parents=True, exist_ok=True)
     (folder / HAPROXY_FILE).write_text(configuration, encoding="utf-8")
     behaviour = [trial.workers, trial.median_s, trial.sigma, trial.queueing, trial.abandoned]
-    addresses = re.findall(r"^ +server \S+ ([\d.]+):(\d+)", configuration, re.MULTILINE)
+    # The backend of the health checks lists every server again.
+    addresses = dict.fromkeys(re.findall(r"^ +server \S+ ([\d.]+):(\d+)", configuration, re.MULTILINE))
     fault, outage = trial.fault, trial.find_outage()
     return driver.Run(
         haproxy=find_haproxy(),

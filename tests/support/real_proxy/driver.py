@@ -16,7 +16,6 @@ import asyncio
 import json
 import math
 import random
-import signal
 import socket
 import subprocess
 import sys
@@ -37,7 +36,7 @@ POST = b"POST / HTTP/1.1\r\nHost: rpc\r\nConnection: close\r\nContent-Length: %d
 
 
 class Run(NamedTuple):
-    """`servers` has the arguments of sleeping_server.py. A kill or a freeze hits the first; a spike has a `factor`."""
+    """`servers` has the arguments of sleeping_server.py. A kill hits the first; a spike has a `factor`."""
 
     haproxy: str
     servers: list[list]
@@ -124,12 +123,9 @@ class Driver:
         if self.run.fault == "spike":
             return
         await self.wait_until(self.run.start_s)
-        server.send_signal(signal.SIGKILL if self.run.fault == "kill" else signal.SIGSTOP)
+        server.kill()
         await self.wait_until(self.run.end_s)
-        if self.run.fault == "kill":
-            start_server(self.run.servers[0])
-        else:
-            server.send_signal(signal.SIGCONT)
+        start_server(self.run.servers[0])
 
     async def scrape(self) -> list[dict]:
         rows = []

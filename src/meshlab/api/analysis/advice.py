@@ -11,14 +11,19 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api.result import SHOWN, Result, build_frame, build_text_frame, format_name_list, format_seconds
+from meshlab.base.messages.sanitize import format_count, join_names
+from meshlab.base.messages.warning_note import WarningNote
+from meshlab.capacity.advise import Advice, RecoveryAction
+from meshlab.capacity.advise.workloads import advise_workloads
+from meshlab.capacity.provenance import describe
 from meshlab.incident.advise.condition import ClusterCondition, advise_on_condition, find_responders
-from meshlab.model import Topology
-from meshlab.model.messages.sanitize import format_count, join_names
-from meshlab.model.messages.warning_note import WarningNote
-from meshlab.planning.advise import Advice, RecoveryAction
-from meshlab.planning.advise.workloads import advise_workloads, compute_chain_states
-from meshlab.planning.latency.hops import format_failed_share
-from meshlab.planning.provenance import describe
+from meshlab.model import State, Topology
+from meshlab.model.dependencies.operator_access import ACCESS_LOST
+from meshlab.model.resolved_design import resolve
+from meshlab.simulate.paths.hops import format_failed_share
+from meshlab.simulate.verdict.headlines import capitalize
+from meshlab.simulate.verdict.outcome import Outcome, settle_outcome
+from meshlab.views.failure_headline import iter_chain_clauses, join_clauses
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -35,13 +40,12 @@ def build_condition(
     return ClusterCondition.from_states(down, states)
 
 
-def _find_chains_without_spare(topology: Topology, down: Sequence[str]) -> dict[str, Sequence[str]]:
+def _find_chains_without_spare(outcome: Outcome) -> dict[str, Sequence[str]]:
     """Return the machines of the ready replicas of each chain that has lost a replica, and needs all the others."""
     machines_by_chain: dict[str, Sequence[str]] = {}
-    for chain in compute_chain_states(topology, down):
-        ready = len(chain.nodes)
-        if 0 < ready < chain.replicas and ready <= topology.platform.get_service(chain.name).needed:
-            machines_by_chain[chain.name] = chain.nodes
+    for name, row in outcome.rows.items():
+        if outcome.lacks_replicas(name) and 0 < len(row.survivors) <= row.chain.service.needed:
+            machines_by_chain[name] = row.survivors
     return machines_by_chain
 
 
@@ -66,15 +70,24 @@ class RecoveryOptions(Result):
         For each chain that the failures leave with one ready replica, the machine of that replica.
     """
 
-    def __init__(self, topology: Topology, condition: ClusterCondition, caveats: Sequence[str]) -> None:
+    def __init__(
+        self,
+        topology: Topology,
+        condition: ClusterCondition,
+        caveats: Sequence[str],
+        stopped: Mapping[str, Sequence[str]] | None = None,
+    ) -> None:
         for name in (*condition.down, *condition.states):
             topology[name]  # raises UnknownComponent
         self._condition = condition
         self._caveats = caveats
         self.fixes, self.groups = advise_on_condition(condition, topology)
         self.contacts = find_responders(condition, topology, self.groups)
-        self.workloads = advise_workloads(topology, condition.down)
-        self._needed_replicas = _find_chains_without_spare(topology, condition.down)
+        # A group can be unavailable on running machines, such as a sealed Vault, and a chain may need it.
+        lost_groups = [advice.group for advice in self.groups if not advice.now.serving]
+        self._outcome = settle_outcome(resolve(topology), (*condition.down, *lost_groups), stopped)
+        self.workloads = advise_workloads(self._outcome)
+        self._needed_replicas = _find_chains_without_spare(self._outcome)
         self.last_replicas = {
             name: nodes[0] for name, nodes in self._needed_replicas.items() if len(nodes) == 1
         }
@@ -86,14 +99,22 @@ class RecoveryOptions(Result):
     def title(self) -> str:
         healthy_names = [group.group for group in self.groups if _is_healthy(group)]
         verdicts = [group.verdict for group in self.groups if group.group not in healthy_names]
+        if healthy_names and not verdicts:
+            verdicts = [f"Every voter of {join_names(healthy_names)} is up"]
+        chains = capitalize(join_clauses(list(iter_chain_clauses(self._outcome))))
+        described = {row.service for row in self._outcome.chains}
         affected = {
             "Unavailable": [name for advice in self.workloads for name in advice.unavailable],
             "Degraded": [name for advice in self.workloads for name in advice.degraded],
         }
-        sentences = [f"{label}: {format_name_list(names, 3)}" for label, names in affected.items() if names]
-        if healthy_names:
-            sentences.append(f"Every voter of {join_names(healthy_names)} is up")
-        return ". ".join([*verdicts, *sentences]) or "The spec has no Raft group"
+        others = {
+            label: [name for name in names if name not in described] for label, names in affected.items()
+        }
+        sentences = [f"{label}: {format_name_list(names, 3)}" for label, names in others.items() if names]
+        access = ACCESS_LOST if self._outcome.lost_access else ""
+        return (
+            ". ".join(filter(None, (chains, access, *verdicts, *sentences))) or "The spec has no Raft group"
+        )
 
     @property
     def notes(self) -> Sequence[str]:
@@ -107,7 +128,13 @@ class RecoveryOptions(Result):
                 data_loss = "" if action.keeps_data else " Committed data may be lost."
                 actions.append(f"Next: {action.what} ({action.why}).{data_loss}")
         if self._starts_with_workload:
-            actions = [f"Next: {self.workloads[0].remedy}."]
+            actions.insert(0, f"Next: {self.workloads[0].remedy}.")
+        if self._outcome.lost_access:
+            actions.append("Next: restore Omni, which `meshlab apply` needs too.")
+        for row in self._outcome.chains:
+            usual = self._outcome.get_usual_row(row)
+            if row.period.step.overloaded and usual.chain.describe_collapse_risk(usual.period):
+                actions.append(f"Then shed load from {row.service}, or retries keep it overloaded.")
         prohibitions = [fix["never"] for fix in self.fixes if fix["never"]]
         prohibitions += [f"do not {rule.what}" for advice in self.groups for rule in advice.prohibitions]
         return [
@@ -119,8 +146,13 @@ class RecoveryOptions(Result):
 
     @property
     def _starts_with_workload(self) -> bool:
-        """Whether the next action is the first workload's remedy, because nothing else needs one."""
-        return bool(self.workloads) and not self.fixes and not any(advice.actions for advice in self.groups)
+        """Whether the first workload's remedy comes first: its users are affected, or nothing else needs an action."""
+        if not self.workloads:
+            return False
+        first = self.workloads[0]
+        rows = (self._outcome.rows.get(name) for name in (*first.unavailable, *first.degraded))
+        fails_requests = any(row and row.state is not State.UP for row in rows)
+        return fails_requests or not (self.fixes or any(advice.actions for advice in self.groups))
 
     def _list_instructions(self) -> list[str]:
         """Return the contacts, the workloads and the safest steps. A procedure is one note, so it is never cut."""
@@ -228,15 +260,12 @@ def _format_exposure(action: RecoveryAction, serving: bool) -> list[str]:
     if action.exposure is None:
         return ["unknown", "", ""]
     seconds, risk = action.exposure.seconds, action.exposure.risk
+    low, mid, high = map(format_seconds, (seconds.low, seconds.mid, seconds.high))
     return [
-        _format_range(*map(format_seconds, (seconds.low, seconds.mid, seconds.high))),
+        mid if low == high else f"{mid} ({low} to {high})",
         format_failed_share(risk.mid) if serving else "",
         _format_margin(action.after),
     ]
-
-
-def _format_range(low: str, mid: str, high: str) -> str:
-    return mid if low == high else f"{mid} ({low} to {high})"
 
 
 def _format_margin(margin: int) -> str:

@@ -18,8 +18,13 @@ from typing import TYPE_CHECKING, Self
 
 from meshlab.api import arguments
 from meshlab.api.analysis import availability_tables as tables
-from meshlab.api.analysis.availability_tables import format_minutes as format_minutes
-from meshlab.api.analysis.downtime_causes import describe_common_causes, describe_halts, describe_main_cause
+from meshlab.api.analysis.availability_tables import format_minutes
+from meshlab.api.analysis.downtime_causes import (
+    describe_halts,
+    describe_main_cause,
+    describe_parts,
+    label_service,
+)
 from meshlab.api.promise_text import list_leading_services
 from meshlab.api.result import (
     Result,
@@ -29,38 +34,36 @@ from meshlab.api.result import (
     finish_plot,
     format_name_list,
 )
-from meshlab.availability.exact.services import (
-    MINUTES_PER_YEAR,
-    availability,
-    availability_notes,
-    require_services,
-)
-from meshlab.availability.trees.chain_recovery import list_needed_chains
-from meshlab.availability.trees.client_faults import list_client_faults
-from meshlab.model import Topology, Workload
+from meshlab.capacity.assumptions import describe_assumed_fields
+from meshlab.model import InputError, Topology
 from meshlab.model.assumptions.platform_notes import list_shared_services
-from meshlab.model.assumptions.scope import (
-    PARTIAL_RESULT,
-    compute_scope,
-)
+from meshlab.model.assumptions.scope import PARTIAL_RESULT
 from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.chains.request_settings import get_caller_settings
 from meshlab.model.components import Uplink
 from meshlab.model.failover import failover_assumptions
-from meshlab.model.health.forks import assume_upgraded
 from meshlab.model.network.internet import list_uplink_assumptions
 from meshlab.model.network.reachability import cannot_join_cluster
 from meshlab.model.omissions import list_omissions
+from meshlab.model.resolved_design import resolve
 from meshlab.model.tables.expiry import describe_fork_doubts
-from meshlab.planning.assumptions import describe_assumed_fields
-from meshlab.planning.latency.chains.long_run import (
+from meshlab.review.blockers import describe_blockers, describe_coming_fork
+from meshlab.review.interface import join_names
+from meshlab.simulate.availability.exact.services import (
+    MINUTES_PER_YEAR,
+    availability,
+    availability_notes,
+)
+from meshlab.simulate.availability.long_run import (
     YearlyRequests,
-    describe_failing,
     describe_yearly_requests,
     estimate_yearly_requests,
 )
-from meshlab.review.blockers import describe_blockers, describe_coming_fork
-from meshlab.review.interface import join_names
+from meshlab.simulate.availability.trees.chain_recovery import list_needed_chains
+from meshlab.simulate.availability.trees.client_faults import list_client_faults
+from meshlab.simulate.paths.hops import format_failed_share
+from meshlab.simulate.verdict.headlines import capitalize, describe_reason
+from meshlab.simulate.verdict.table import get_loss_table
 from meshlab.views.shortlist import fold_services, most_affected
 
 if TYPE_CHECKING:
@@ -68,8 +71,8 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-_ROLE_LABELS = {"mesh": "the overlay network", "management": "the management plane"}
 _NOTABLE_FAILED_SHARE = 1e-4
+_SAME_AS_DOWNTIME = 1.25
 _MAX_SHOWN_SERVICES = 6
 _UPGRADED_COLUMN = "upgraded_downtime_min_per_year"
 _NUMERIC_COLUMNS = (
@@ -99,10 +102,21 @@ class Availability(Result):
         objective: float | None = None,
     ) -> None:
         seed = arguments.check_integer("seed", seed, 0)
-        require_services(topology)
-        self._topology = topology
+        if not topology.service_names:
+            raise InputError.single(
+                topology.origin or topology.name,
+                "cannot compute availability: the spec has no services",
+                "set `role: control-plane` on the control-plane machines, and add "
+                "`raft-groups: [{name: etcd, engine: etcd, voters: [MACHINE, ...]}]`, `services` or `applications`",
+            )
+        design = resolve(topology)
+        self._topology = design.topology
         self._mission_s = mission_s
-        self.coverage = compute_scope(topology)
+        self.coverage = design.coverage
+        if any(workload.name == service for workload in design.planned):
+            raise InputError.single(
+                "service", f"{service} has not started", "remove its `starts` to analyse it"
+            )
         self.services = availability(
             topology, service, mission_seconds=mission_s, seed=seed, objective=objective
         )
@@ -145,46 +159,55 @@ class Availability(Result):
         if not any(result.upgraded for result in self.services.values()):
             return None
         fixed = copy.copy(self)
-        fixed._topology = assume_upgraded(self._topology)
+        fixed._topology = resolve(self._topology).upgraded.topology
         fixed.services = {name: result.upgraded or result for name, result in self.services.items()}
         fixed.requests = {name: year.upgraded or year for name, year in self.requests.items()}
         return fixed
 
     @property
     def _answer(self) -> str:
-        # Downtime alone would mislead if most failed requests have another cause.
-        failing = {
-            name: year.failed_fraction
-            for name, year in self.requests.items()
-            if year.degraded > max(year.outage, _NOTABLE_FAILED_SHARE)
-        }
-        title = ". ".join([*describe_failing(failing)[:3], self._describe_worst()])
+        title = capitalize("; ".join([self._describe_worst(), *self._describe_failing()]))
         if fixed := self._assume_upgraded():
-            title += f". With upgraded clients: {fixed._describe_worst()}"
+            title += f". With upgraded clients, {fixed._describe_worst()}"
             name = self.find_worst()
             if name and name != fixed.find_worst() and self.services[name].upgraded:
-                minutes = format_minutes(fixed.services[name].unavailability)
-                title += f". {name} is then down {minutes} minutes per year"
+                title += f"; {name} is then down {format_minutes(fixed.services[name].unavailability)} minutes per year"
         return f"{title}. {PARTIAL_RESULT.removesuffix('.')}" if self.coverage.missing else title
 
     def _describe_worst(self) -> str:
         if (name := self.find_worst()) is None:
-            return "Availability is unknown: the spec has no failure rates for these services"
+            return "the availability is unknown, because the spec has no failure rates for these services"
         worst = self.services[name]
-        minutes = f"{'at least' if worst.unrated else 'about'} {format_minutes(worst.unavailability)} minutes per year"
-        title = f"Expected downtime of {worst.service}: {minutes}"
+        subject = label_service(self._topology, name)
         if len(self.services) > 1:
-            is_worst_of_all = worst.unavailability == max(self._get_unavailabilities().values())
-            kind = "service" if is_worst_of_all else "chain"
-            title = f"The least available {kind} is {self._label(worst.service)}, down {minutes}"
+            kind = "chain" if name in self.requests else "service"
+            subject = f"the least available {kind} is {subject}, which"
+        if worst.unavailability == 1:
+            return f"{subject} is down all the time"
+        bound = "at least" if worst.unrated else "about"
+        clause = f"{subject} is down {bound} {format_minutes(worst.unavailability)} minutes per year"
         if worst.unavailability and (events := worst.main_cause.events):
-            title += f". {describe_main_cause(self._topology, events)}"
-        return title
+            clause += f"; {describe_main_cause(self._topology, events)}"
+        return clause
 
-    def _label(self, name: str) -> str:
-        """Return a service's name, explained if it is not a program."""
-        role = getattr(self._topology[name], "role", "") if name in self._topology else ""
-        return f"{name} ({_ROLE_LABELS[role]})" if role in _ROLE_LABELS else name
+    def _describe_failing(self) -> list[str]:
+        """Return a clause on the chain that fails the most requests, if that is clearly more than its downtime."""
+        shares = {
+            name: year.failed_fraction
+            for name, year in self.requests.items()
+            if year.failed_fraction
+            > max(_SAME_AS_DOWNTIME * self.services[name].unavailability, _NOTABLE_FAILED_SHARE)
+        }
+        if not shares:
+            return []
+        name = max(shares, key=shares.__getitem__)
+        clause = f"{format_failed_share(shares[name])} of the requests to {name} fail"
+        year = self.requests[name]
+        if year.degraded + year.failover - sum(year.by_event.values()) > shares[name] / 2:
+            main = self._topology.platform.get_service(name).main.name
+            usual = get_loss_table(resolve(self._topology)).settle()[main]
+            clause += f", most of them without any failure, because {describe_reason(usual)}"
+        return [clause]
 
     @property
     def includes_applications(self) -> bool:
@@ -195,6 +218,7 @@ class Availability(Result):
     def model_notes(self) -> Sequence[str]:
         """The notes on missing rates, failover and coverage: ``notes`` in ``meshlab availability --json``."""
         chains = {chain.name for name in self.services for chain in list_needed_chains(self._topology, name)}
+        upgraded = self._assume_upgraded() or self
         notes = (
             *describe_fork_doubts(self._topology, chains),
             *list_shared_services(self._topology),
@@ -202,8 +226,8 @@ class Availability(Result):
             *(failover_assumptions(self._topology) if self.includes_applications else self.coverage.notes),
             *as_warnings(self.coverage.not_ready_notes("assumed to be repaired")),
             *list_omissions(self._topology, "availability"),
-            *(self._assume_upgraded() or self)._list_chain_notes(),
-            *describe_common_causes(result.upgraded or result for result in self.services.values()),
+            *describe_parts(upgraded.services),
+            *upgraded._list_chain_notes(),
         )
         return tuple(dict.fromkeys(notes))
 
@@ -211,18 +235,12 @@ class Availability(Result):
         chains = [chain for name in self.services for chain in list_needed_chains(self._topology, name)]
         if not chains:
             return []
-        notes = [*self._list_software_notes(chains), *describe_halts(chains)]
-        notes += list_uplink_assumptions(self._topology)
-        recoveries = [
-            f"{name} {format_minutes(result.recovery_unavailability)}"
-            for name, result in self.services.items()
-            if result.recovery_unavailability
-        ]
-        if recoveries:
+        notes = [*describe_halts(chains), *list_uplink_assumptions(self._topology)]
+        if names := dict.fromkeys(c.name for c in chains if not list_client_faults(self._topology, c)):
             notes.append(
-                f"Included for restart, catch-up and resync, in minutes per year: {format_name_list(recoveries)}. "
-                "An operator is assumed to restore a snapshot at once whenever that is faster than replaying blocks."
+                f"No faults of the clients of {format_name_list(names)} are counted: see `software-faults`."
             )
+        if any(result.recovery_unavailability for result in self.services.values()):
             notes += [
                 f"After a lost disk, {chain.name} syncs in {recovery.describe_resync()}."
                 for chain in dict.fromkeys(chains)
@@ -231,36 +249,9 @@ class Availability(Result):
         prefixes = tuple(f"{chain.role}." for chain in chains)
         if measured := [name for name, _ in self._topology.inputs.parameters if name.startswith(prefixes)]:
             notes.append(f"Recovery uses your values of {format_name_list(measured)}.")
-        restarts = [
-            f"{name} {format_minutes(result.restart_unavailability)}"
-            for name, result in self.services.items()
-            if result.restart_unavailability
-        ]
-        if restarts:
-            notes.append(
-                f"Included for planned restarts, in minutes per year: {format_name_list(restarts)}. "
-                "Replicas restart one at a time, even while another has failed, and are down until they catch up."
-            )
         if self._topology.get_components(Uplink) and len(self._topology.sites) > 1:
             notes.append(
                 "Not included: the restart of a blockchain pod that is evicted during a partition between sites."
-            )
-        return notes
-
-    def _list_software_notes(self, chains: Sequence[Workload]) -> list[str]:
-        notes = []
-        if faults := [
-            f"{name} {format_minutes(result.software_unavailability)}"
-            for name, result in self.services.items()
-            if result.software_unavailability
-        ]:
-            notes.append(
-                f"Included for faults of chain clients, in minutes per year: {format_name_list(faults)}. "
-                "A second client lowers this, but no site or version does. `software-faults: 0/y` leaves it out."
-            )
-        if names := dict.fromkeys(c.name for c in chains if not list_client_faults(self._topology, c)):
-            notes.append(
-                f"No faults of the clients of {format_name_list(names)} are counted: see `software-faults`."
             )
         return notes
 
@@ -286,7 +277,7 @@ class Availability(Result):
             *self.model_notes,
             *describe_yearly_requests(self.requests),
             *self._describe_proxies(),
-            "The figures follow from the failure rates and repair times in the spec.",
+            "The default rates of faults and common causes are estimates.",
             "Recovery time (elections, reboots, unsealing) is not included, except for blockchain nodes; "
             "`simulate` shows it.",
         )
@@ -295,7 +286,7 @@ class Availability(Result):
         """Return availability (0 to 1) and downtime by service; NaN where no failure rate determines them.
 
         ``software_min_per_year`` is the part of the downtime that faults of chain clients add; NaN without their rate.
-        ``common_cause_min_per_year`` is the part that bad changes, DNS and providers add.
+        ``common_cause_min_per_year`` is the part that bad changes, DNS, providers and the proxy add.
         ``network_halt_min_per_year`` is no part of it: it is the public record of the chain's own halts.
         ``failed_request_fraction`` counts a chain's requests that downtime, failovers and overload fail.
         If a chain has a `proxy`, ``failed_request_fraction_without_proxy`` shows what that saves.
@@ -356,7 +347,7 @@ class Availability(Result):
                     tables.format_outage_risk(service),
                     tables.format_halts(service),
                     tables.format_main_cause(service),
-                    tables.format_single_points(service, 3),
+                    tables.format_single_points(service),
                 ]
             )
         downtime = "minutes down per year"
@@ -378,11 +369,8 @@ class Availability(Result):
         return fold_services(self._topology, frame.index, shown, "other service")
 
     def _detail_frames(self) -> dict[str, pd.DataFrame]:
-        shares = [[name, year.describe()] for name, year in self.requests.items()]
-        frames = {
-            "nines and outages": tables.tabulate_further_figures(self.services.values()),
-            "failed requests": build_text_frame(["chain", "share"], shares),
-        }
+        further = ["nines", "outages_per_year", "failed_request_fraction", "single_points_of_failure"]
+        frames = {"nines and outages": self.to_frame()[further]}
         service, *others = self.services.values()
         if not others and service.unavailability:
             frames["cut sets"] = self.cut_sets().droplevel("service")

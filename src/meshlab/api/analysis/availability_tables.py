@@ -6,19 +6,18 @@ availability an upper bound (≤).
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from decimal import Decimal
 from typing import TYPE_CHECKING
 
-from meshlab.api.result import build_frame, build_text_frame
-from meshlab.availability.exact.services import MINUTES_PER_YEAR, ServiceAvailability
-from meshlab.model.messages.sanitize import join_truncated
+from meshlab.api.result import build_frame
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.simulate.availability.exact.services import MINUTES_PER_YEAR, ServiceAvailability
 
 if TYPE_CHECKING:
     import pandas as pd
 
 HALTS_HEADING = "plus network halts"
 _MAX_COMPONENTS = 10
+_MAX_SINGLE_POINTS = 3
 
 
 def format_minutes(unavailability: float) -> str:
@@ -74,30 +73,11 @@ def format_main_cause(service: ServiceAvailability) -> str:
     return f"{' + '.join(cause.events)} ({min(1.0, cause.probability / service.unavailability):.0%})"
 
 
-def format_single_points(service: ServiceAvailability, limit: int) -> str:
+def format_single_points(service: ServiceAvailability) -> str:
     """Name the first single points of failure. A service that is never available has none to name."""
     if service.unavailability == 1:
         return "-"
-    return join_truncated(service.single_points_of_failure, limit) or "none"
-
-
-def _format_nines(service: ServiceAvailability) -> str:
-    if service.unknown or not service.unavailability:
-        return "-"
-    return f"{'≤' if _is_bound(service) else ''}{service.nines:.1f}"
-
-
-def tabulate_further_figures(services: Iterable[ServiceAvailability]) -> pd.DataFrame:
-    """Return the nines, the outage rate, the number of minimal cut sets and all single points of failure."""
-    rows = []
-    for service in services:
-        outages = "-" if service.unknown else f"{service.outages_per_year:.2g}"
-        count = service.cut_set_count
-        cut_sets = str(count) if count < 10**9 else f"{Decimal(count):.1e}"
-        single_points = format_single_points(service, len(service.single_points_of_failure))
-        rows.append([service.service, _format_nines(service), outages, cut_sets, single_points])
-    columns = ["service", "nines", "outages per year", "cut sets", "single points of failure"]
-    return build_text_frame(columns, rows)
+    return join_truncated(service.single_points_of_failure, _MAX_SINGLE_POINTS) or "none"
 
 
 def tabulate_importance(service: ServiceAvailability) -> pd.DataFrame:

@@ -1,9 +1,9 @@
 """When resources run out (`Cluster.capacity`).
 
-A cluster has "N+1" capacity while its workloads still fit after the loss of any one node, host, zone or site. A "fit"
-compares what a machine needs of one resource with what it has. A "runout" gives the days until a growing
-resource is exhausted. The "headroom" says until when N+1 capacity lasts, the "sizing" finds the change that extends it
-for each node pool, and the "schedule" turns those changes into dated orders.
+A cluster has "N+1" capacity while every chain survives the losses of its level, and the other pods still fit after the
+loss of any one node, host, zone or site. A "fit" compares what a machine needs of one resource with what it has. A
+"runout" gives the days until a growing resource is exhausted. The "headroom" says until when N+1 capacity lasts, the
+"sizing" finds the change that extends it for each node pool, and the "schedule" turns those changes into dated orders.
 
 The base class `Result` displays the title, the table of `_display_frame` and the notes. It collapses ("folds") the rows
 for which `_fold_rows` gives a noun to count them by. ``--verbose`` adds `_detail_frames`.
@@ -17,12 +17,12 @@ from dataclasses import asdict, replace
 from datetime import date, timedelta
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from meshlab.api import arguments
 from meshlab.api.analysis import capacity_tables as tables
 from meshlab.api.design import Design, get_topology_fields
-from meshlab.api.orders import build_order_frame, describe_next_order, fold_orders, format_order_frame
+from meshlab.api.orders import build_order_frame, fold_orders, format_order_frame
 from meshlab.api.result import (
     Result,
     as_warnings,
@@ -34,27 +34,23 @@ from meshlab.api.result import (
     mark_warnings,
     reword_note,
 )
+from meshlab.capacity.forecast import Recovery, fits, list_workload_sizes, recoveries, summarise_capacity
+from meshlab.capacity.forecast.checks import ClusterDemand
+from meshlab.capacity.forecast.demand import RESOURCES
+from meshlab.capacity.forecast.end_dates import format_amount
+from meshlab.capacity.forecast.exhaustion import find_first_limit
+from meshlab.capacity.forecast.projection import SINGLE_NODE, count_horizon_days
+from meshlab.capacity.forecast.request_forecast import iter_all_forecasts
+from meshlab.capacity.forecast.volume_limits import describe_small_requests
+from meshlab.capacity.inputs import describe_unused_inputs
+from meshlab.capacity.report.dates import Runout
+from meshlab.capacity.report.formatting import DAYS, MOST_YEARS, to_sentence
+from meshlab.capacity.usage.limits import ETCD_QUOTA_BYTES
+from meshlab.capacity.usage.summary import NEARLY_FULL_FRACTION, usage_notes, usage_rows, usage_warnings
 from meshlab.model import Topology
-from meshlab.model.assumptions.scope import compute_scope
+from meshlab.model.resolved_design import resolve
 from meshlab.model.scheduling.excepted_pods import PINNED
 from meshlab.model.topology import UnknownComponent
-from meshlab.planning.capacity import Recovery, fits, list_workload_sizes, recoveries, summarise_capacity
-from meshlab.planning.capacity.checks import ClusterDemand
-from meshlab.planning.capacity.dated_demand import without_planned
-from meshlab.planning.capacity.demand import RESOURCES
-from meshlab.planning.capacity.end_dates import format_amount
-from meshlab.planning.capacity.exhaustion import find_first_limit
-from meshlab.planning.capacity.forecast import iter_sampled_forecasts
-from meshlab.planning.capacity.overloads import describe_usual_failures
-from meshlab.planning.capacity.projection import SINGLE_NODE, count_horizon_days
-from meshlab.planning.capacity.request_forecast import iter_request_forecasts
-from meshlab.planning.capacity.volume_limits import describe_small_requests
-from meshlab.planning.inputs import describe_unused_inputs
-from meshlab.planning.report.dates import Runout, list_request_runouts
-from meshlab.planning.report.formatting import DAYS, MOST_YEARS, span, to_sentence
-from meshlab.planning.usage.limits import ETCD_QUOTA_BYTES
-from meshlab.planning.usage.summary import NEARLY_FULL_FRACTION, usage_notes, usage_rows, usage_warnings
-from meshlab.planning.whatif.growth import scale_days_left, scale_forecast
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -63,17 +59,24 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from meshlab.api.editor.panel import DesignEditor
+    from meshlab.capacity.explore.sizing import Sizing
+    from meshlab.capacity.forecast.headroom import Headroom
+    from meshlab.capacity.progress import Progress
+    from meshlab.capacity.purchasing.schedule import Schedule
     from meshlab.model.scheduling.redundancy import Loss
-    from meshlab.planning.capacity.headroom import Headroom
-    from meshlab.planning.explore.sizing import Sizing
-    from meshlab.planning.progress import Progress
-    from meshlab.planning.purchasing.schedule import Schedule
 
 _FORECAST_STEP_DAYS = 30
-_FIRST_RUNOUT = "First to run out"
-_EVERYTHING_FITS = "Everything in the spec fits today"
 MAX_MACHINES_WITH_FIX = 100
 """For a larger cluster, the search for a fix takes longer than the forecast, so it runs only on request."""
+
+
+class _Statement(NamedTuple):
+    """A sentence about something that fails in `days`, which are infinite if it does not within the horizon."""
+
+    days: float
+    text: str
+    is_warning: bool = True
+    next_step: str = ""
 
 
 def _to_dicts(items: Iterable[Any]) -> list[dict[str, Any]]:
@@ -104,14 +107,14 @@ class Capacity(Result):
     ) -> None:
         samples, seed = arguments.check_sampling(samples, seed)
         self._design = topology
-        self._topology = topology = without_planned(topology, day)
+        self._topology = topology = resolve(topology, day).topology
         self._budget = arguments.check_budget(budget)
         self._needs_schedule = schedule or budget is not None
         self._cluster = cluster  # gives the editor's designs their type and binding
         self._horizon_s = horizon
         self._growth_factor = growth
         self._progress = progress
-        self.coverage = compute_scope(topology)
+        self.coverage = resolve(topology).coverage
         self._samples = samples
         self._seed = seed
         self._fits = fits(topology, day)
@@ -119,11 +122,9 @@ class Capacity(Result):
         self._usage = usage_rows(topology)
         runouts: list[Runout] = []
         with NotebookProgressBar("Forecasting") as bar:
-            for forecast in iter_sampled_forecasts(topology, samples, seed, day):
+            for forecast in iter_all_forecasts(topology, growth, samples, seed, day):
                 (progress or bar.update)(len(runouts), 0, forecast.consumption.subject)
-                days = (scale_days_left(days, growth) for days in forecast.quantiles(0.1, 0.5, 0.9))
-                runouts.append(Runout(scale_forecast(forecast, horizon=horizon, growth=growth), *days))
-        runouts += list_request_runouts(topology, horizon, growth, day)
+                runouts.append(Runout.from_forecast(forecast, horizon))
         self._resources = [runout.resource for runout in runouts]
         self._runouts = sorted(
             runouts, key=lambda runout: (runout.p50, runout.resource.subject, runout.resource.resource)
@@ -143,7 +144,7 @@ class Capacity(Result):
     @cached_property
     def _sizing(self) -> Sizing | None:
         """The fix for each pool; None if no pool needs one, or if the cluster is too large."""
-        from meshlab.planning.explore.pod_limits import list_due_limits
+        from meshlab.capacity.explore.pod_limits import list_due_limits
 
         headroom = self.headroom
         needs_fix = (
@@ -156,7 +157,7 @@ class Capacity(Result):
         return self._size_pools() if self._needs_schedule or (needs_fix and is_small) else None
 
     def _size_pools(self) -> Sizing:
-        from meshlab.planning.explore.sizing import size_pools
+        from meshlab.capacity.explore.sizing import size_pools
 
         with NotebookProgressBar("Sizing the workers") as bar:
             progress = self._progress or bar.update
@@ -168,7 +169,7 @@ class Capacity(Result):
     def _schedule(self) -> Schedule | None:
         if self._sizing is None:
             return None
-        from meshlab.planning.purchasing.schedule import build_schedule
+        from meshlab.capacity.purchasing.schedule import build_schedule
 
         return build_schedule(self._sizing, self._budget, seed=self._seed, progress=self._progress)
 
@@ -182,7 +183,7 @@ class Capacity(Result):
 
     def schedule(self) -> pd.DataFrame:
         """Return the orders, as `Cluster.size_workers` does."""
-        from meshlab.planning.purchasing.schedule import build_schedule
+        from meshlab.capacity.purchasing.schedule import build_schedule
 
         return build_order_frame(self._schedule or build_schedule(self._size_pools(), seed=self._seed))
 
@@ -200,44 +201,36 @@ class Capacity(Result):
 
     @property
     def title(self) -> str:
-        return ". ".join(self._split_findings()[0])
-
-    def _split_findings(self) -> tuple[list[str], list[str]]:
-        """Return the answer, which is whatever fails first and the N+1 result, and the other findings."""
-        findings = self._list_findings()
-        answer = list(dict.fromkeys((findings[0], self.headroom.summary)))
-        return answer, [finding for finding in findings if finding not in answer]
-
-    def _list_findings(self) -> list[str]:
-        """Return the answer, one sentence each: whatever fails first, and then the rest."""
-        headroom = self.headroom.first_limit
-        findings = [(headroom.days, headroom.summary)]  # (days until it fails, sentence)
-        findings += [(0.0, sentence) for sentence in self._failures_without_loss]
-        if shortages := self._list_shortages():
-            findings.append((0.0, f"Does not fit: {shortages[0]}"))
-        if runout := self._find_first_runout():
-            resource = runout.resource
-            when = f"in {format_seconds(86_400 * runout.p50)}"
-            if runout.p50 <= (date.max - self._day).days:
-                when += f", around {self._day + timedelta(runout.p50)}"
-            sentence = f"{_FIRST_RUNOUT}: {resource.noun} of {resource.subject}, {when}"
-            # Beyond the horizon, a runout does not limit the answer.
-            is_within_horizon = runout.p50 <= self._horizon_s / 86_400
-            if is_within_horizon and runout.p50 < headroom.days:
-                sentence += f"; then {resource.consequence}"
-            if runout.p50 < headroom.days or headroom.days == math.inf:
-                findings.append((runout.p50 if is_within_horizon else math.inf, sentence))
-        sentences = [sentence for _, sentence in sorted(findings, key=lambda finding: finding[0])]
-        if not self._fit_summary.shortages and headroom.status != "lost":
-            reason = "the import is incomplete" if self.coverage.missing else "some sizes are not specified"
-            sentences.append(
-                _EVERYTHING_FITS if self.fits else f"Whether everything fits today is unknown: {reason}"
-            )
-        return sentences
+        return self._statements[0].text
 
     @cached_property
-    def _failures_without_loss(self) -> list[str]:
-        return describe_usual_failures(self._design, self._day)
+    def _statements(self) -> list[_Statement]:
+        """The headline, which is whatever fails first, and then the other findings."""
+        limit = self.headroom.first_limit
+        statements = [_Statement(limit.days, text) for text in self.headroom.sentences]
+        if shortages := self._list_shortages():
+            step = "Next: use a larger machine, or move or resize the workloads that do not fit"
+            statements.append(_Statement(0.0, f"Does not fit: {shortages[0]}", next_step=step))
+        runout = self._find_first_runout()
+        if runout and runout.p50 < limit.days:
+            statements.append(self._describe_runout(runout))
+        statements.sort(key=lambda statement: statement.days)
+        if not self._fit_summary.shortages and limit.status != "lost":
+            reason = "the import is incomplete" if self.coverage.missing else "some sizes are not specified"
+            unknown = f"Whether everything fits today is unknown: {reason}"
+            text = "Everything in the spec fits today" if self.fits else unknown
+            statements.append(_Statement(math.inf, text, is_warning=not self.fits))
+        return statements
+
+    def _describe_runout(self, runout: Runout) -> _Statement:
+        resource = runout.resource
+        when = f"in {format_seconds(86_400 * runout.p50)}"
+        if runout.p50 <= (date.max - self._day).days:
+            when += f", around {self._day + timedelta(runout.p50)}"
+        text = f"First to run out: {resource.noun} of {resource.subject}, {when}"
+        if runout.p50 > self._horizon_s / 86_400:  # Beyond the horizon, a runout does not limit the answer.
+            return _Statement(math.inf, text, is_warning=False)
+        return _Statement(runout.p50, f"{text}; then {resource.consequence}", is_warning=False)
 
     def _list_shortages(self) -> list[str]:
         """Return what does not fit today, without the Pending pods that are exceptions."""
@@ -282,12 +275,11 @@ class Capacity(Result):
     def _list_next_steps(self) -> list[str]:
         """Return the first thing to do, if there is any."""
         if self._schedule and self._schedule.next_order:
-            return [describe_next_order(self._schedule)]
+            return [self._schedule.next_order]
         if fix_lines := self._list_fix_lines():
             return fix_lines[:1]
-        if self.title.startswith("Does not fit"):
-            return ["Next: use a larger machine, or move or resize the workloads that do not fit"]
-        return []
+        step = self._statements[0].next_step
+        return [step] if step else []
 
     @cached_property
     def _leading_note_count(self) -> int:  # type: ignore[override]
@@ -296,26 +288,21 @@ class Capacity(Result):
     @property
     def notes(self) -> Sequence[str]:
         notes = self._list_next_steps()
+        _, *findings = self._statements
+        notes += as_warnings(finding.text for finding in findings if finding.is_warning)
         notes += as_warnings(f"Does not fit: {text}" for text in self._list_shortages()[1:])
         notes += mark_scope_notes(self.coverage)
-        assumptions = self._collect_notes()
-        # A warning of Prometheus can mean that the measurements are incomplete.
-        notes += as_warnings(text for text in assumptions if text.startswith("warning from "))
-        _, findings = self._split_findings()
-        problems = [text for text in findings if text != _EVERYTHING_FITS]
-        notes += mark_warnings(problems, (text for text in problems if not text.startswith(_FIRST_RUNOUT)))
+        notes += [finding.text for finding in findings if not finding.is_warning]
         notes += as_warnings(f"Warning: {text}" for text in self._collect_warnings())
         notes += [f"Unknown: {text}" for text in self._fit_summary.unknown]
-        fix_lines = self._list_fix_lines()
-        # With orders, the table has the fixes, which end with their price.
-        notes += [line for line in fix_lines[1:] if not (self._has_orders and line.endswith(")"))]
+        notes += self._list_fix_lines()[1:]
         if self._schedule:
             notes += mark_warnings(self._schedule.notes, self._schedule.warnings)
         notes += mark_warnings(self.headroom.caveats, self.headroom.warnings)
         if self.headroom.maxima and not self.headroom.autoscaling:
             notes.append(self.headroom.maxima.summary)
-        notes += [*assumptions, *findings, *fix_lines]
-        notes += [f"Below the recommended size: {text}" for text in self._fit_summary.scarce]
+        notes += self._collect_notes()
+        notes += [f"Undersized: {text}" for text in self._fit_summary.scarce]
         return tuple(reword_note(note, to_sentence(note)) for note in dict.fromkeys(notes))
 
     def _collect_warnings(self) -> list[str]:
@@ -335,7 +322,7 @@ class Capacity(Result):
         ]
 
     def _collect_notes(self) -> list[str]:
-        notes = [self.headroom.nodes.summary] if self.headroom.nodes else []
+        notes = [self.headroom.nodes.answer] if self.headroom.nodes else []
         # These losses leave enough capacity, so they do not end N+1.
         blocked_names = dict.fromkeys(
             pods.workload for loss in self._losses if loss.has_capacity for pods in loss.pending
@@ -379,7 +366,7 @@ class Capacity(Result):
         to_look_at += [*self._collect_warnings(), *self._fit_summary.scarce]
         misfits = [asdict(fit) for fit in self._fits if not fit.fits]
         return {
-            "answer": self._list_findings(),
+            "answer": [statement.text for statement in self._statements],
             "fix": self._sizing and self._sizing.fix and self._sizing.fix.to_dict(),
             "advice": self._list_fix_lines(),
             "schedule": self._schedule and self._schedule.to_dict(),
@@ -461,7 +448,7 @@ class Capacity(Result):
     def _display_frame(self) -> pd.DataFrame:
         """The orders; without any, what may run out."""
         if self._schedule and self._has_orders:
-            return format_order_frame(self._schedule).rename(columns={"needed_by": "needed by (p90 growth)"})
+            return format_order_frame(self._schedule).rename(columns={"needed by": "needed by (p90 growth)"})
         return self.runouts()[
             ["runs_out_p10_days", "runs_out_p50_days", "probability_within_horizon", "growth_basis"]
         ]
@@ -473,24 +460,24 @@ class Capacity(Result):
 
     def _detail_frames(self) -> dict[str, pd.DataFrame]:
         document = self.to_dict()
-        resources = (runout.resource.to_dict() for runout in self._runouts)
+        limits = self.to_frame().drop(columns=["unit", "used", "limit"])
         basis = "synthetic" if any(row["synthetic"] for row in document["usage"]) else "measured"
         return {
-            "pools": tables.tabulate_pools(self.headroom),
+            "pools": self.pools().drop(columns="fix").astype({"date": "string"}),
             "exceptions": self.exceptions(),
-            "limits": tables.tabulate_limits(resources, span(self._horizon_s)),
-            "single losses": tables.tabulate_losses(self._losses),
+            "limits": limits.assign(consequence=[runout.resource.consequence for runout in self._runouts]),
+            "single losses": self.n_plus_one().sort_values("survives", kind="stable"),
             f"{basis} use (workloads per pod)": tables.tabulate_usage(document["usage"]),
             "requirements": tables.tabulate_requirements(document["needs"], self._day),
-            "recovery times": tables.tabulate_recoveries(document["recoveries"]),
+            "recovery times": self.recovery(),
         }
 
     def forecast(self) -> pd.DataFrame:
         """Return the use of each resource of `to_frame`, in its ``unit``, every 30 days and at the horizon.
 
         The columns are ``date``, ``component``, ``resource``, the percentiles ``p10``, ``p50`` and ``p90``, and
-        today's ``limit``. No order of `schedule` is applied. A chain's ``requests`` are its peak, against the limit of
-        all its replicas.
+        today's ``limit``. No order of `schedule` is applied. A chain's ``requests`` are its peak, against the rate that
+        fills its bottleneck with nothing down.
 
         Examples
         --------
@@ -501,18 +488,14 @@ class Capacity(Result):
         ['worker-1', 'worker-2', 'worker-3']
         """
         last_day = count_horizon_days(self._horizon_s, self._day)
-        resources = iter_sampled_forecasts(self._topology, self._samples, self._seed, self._day)
-        requests = iter_request_forecasts(self._topology, self._day, self._growth_factor)
         rows = []
-        # The forecasts of requests already include the growth factor.
-        for forecasts, growth in ((resources, self._growth_factor), (requests, 1.0)):
-            for forecast in forecasts:
-                use = forecast.consumption
-                for days in (*range(0, last_day, _FORECAST_STEP_DAYS), last_day):
-                    quantiles = forecast.project_use(growth * days, (0.1, 0.5, 0.9))
-                    rows.append(
-                        (self._day + timedelta(days), use.subject, use.resource, *quantiles, use.limit)
-                    )
+        for forecast in iter_all_forecasts(
+            self._topology, self._growth_factor, self._samples, self._seed, self._day
+        ):
+            use = forecast.consumption
+            for days in (*range(0, last_day, _FORECAST_STEP_DAYS), last_day):
+                quantiles = forecast.project_use(days, (0.1, 0.5, 0.9))
+                rows.append((self._day + timedelta(days), use.subject, use.resource, *quantiles, use.limit))
         amounts = dict.fromkeys(("p10", "p50", "p90", "limit"), float)
         columns = {"date": "datetime64[s]", "component": str, "resource": str, **amounts}
         return build_frame(rows, columns).reset_index()

@@ -2,26 +2,23 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import date
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api.result import SHOWN, build_frame, build_text_frame
-from meshlab.model.units import humanize_bytes, humanize_duration
-from meshlab.planning.provenance import describe, split_source
-from meshlab.planning.usage.readings import format_rate
+from meshlab.base.units import humanize_bytes, humanize_duration
+from meshlab.capacity.provenance import describe, split_source
+from meshlab.capacity.usage.readings import format_rate
 
 if TYPE_CHECKING:
     import pandas as pd
 
+    from meshlab.capacity.forecast.headroom import Headroom
     from meshlab.model.scheduling.redundancy import Loss
-    from meshlab.planning.capacity.headroom import Headroom
 
 Row = Mapping[str, Any]
 """An entry of a list in `Capacity.to_dict`."""
-_CENTURY_DAYS = 36_525
-_POOL_STATUSES = {"lost": "lost today", "no-growth-data": "holds today", "single-node": "single node"}
 _MIN_SHOWN_RUNOUTS = 3
 _NOTABLE_PROBABILITY = 0.1
 
@@ -69,57 +66,6 @@ def build_loss_frame(losses: Iterable[Loss]) -> pd.DataFrame:
         rows.append((loss.domain, loss.name, loss.survives, loss.moved, pending, pinned, loss.reason))
     counts = dict.fromkeys(("moved_pods", "pending_pods", "pinned_pods"), int)
     return build_frame(rows, {"domain": str, "lost": str, "survives": "boolean", **counts, "detail": str}, 2)
-
-
-def tabulate_pools(headroom: Headroom) -> pd.DataFrame:
-    """Return a row per pool, or none if the title describes the only one."""
-    pools = headroom.pools if len(headroom.pools) > 1 else ()
-    rows = []
-    for pool in pools:
-        status = (
-            f"ends on {pool.date}" if pool.status == "ends" else _POOL_STATUSES.get(pool.status, pool.status)
-        )
-        limit = f"{pool.resource or 'placement rules'} ({pool.limited_by})" if pool.date else "-"
-        rows.append([pool.name, str(len(pool.machines)), status, limit])
-    return build_text_frame(["pool", "nodes", "N+1", "limited by"], rows)
-
-
-def tabulate_losses(losses: Iterable[Loss]) -> pd.DataFrame:
-    """Return a row per single loss, starting with those that the cluster does not survive."""
-    rows = [
-        [f"{loss.domain} {loss.name}", str(loss.moved), loss.reason or "recovers"]
-        for loss in sorted(losses, key=lambda loss: loss.survives is not False)
-    ]
-    return build_text_frame(["lost", "pods moved", "result"], rows)
-
-
-def tabulate_limits(resources: Iterable[Row], horizon: str) -> pd.DataFrame:
-    """Return when each resource runs out, and what happens then."""
-    rows = [
-        [
-            resource["subject"],
-            resource["resource"],
-            _format_time_left(resource["days_left"]),
-            f"{resource['within_horizon']:.1%}",
-            resource["rests_on"],
-            resource["consequence"],
-        ]
-        for resource in resources
-    ]
-    columns = ["component", "resource", "runs out in (90 %)", f"within {horizon}", "growth", "consequence"]
-    return build_text_frame(columns, rows)
-
-
-def _format_time_left(days_left: Row) -> str:
-    def format_days(days: float | None) -> str:
-        if days is None or days == math.inf:
-            return "never"
-        if days >= _CENTURY_DAYS:
-            return "> 100 y"
-        return humanize_duration(days * 86_400) if days else "now"
-
-    low, mid, high = (format_days(days_left[key]) for key in ("low", "mid", "high"))
-    return low if low in (high, "> 100 y") else f"{mid} ({low} to {high})"
 
 
 def tabulate_usage(usage: Sequence[Row]) -> pd.DataFrame:
@@ -170,12 +116,3 @@ def _format_citations(sources: Sequence[str]) -> Iterator[str]:
             yield describe(source)
         else:
             yield "meshlab estimate"
-
-
-def tabulate_recoveries(recoveries: Iterable[Row]) -> pd.DataFrame:
-    """Return how long each stateful workload needs to catch up."""
-    rows = []
-    for recovery in recoveries:
-        low, mid, high = (humanize_duration(recovery["seconds"][key]) for key in ("low", "mid", "high"))
-        rows.append([recovery["workload"], recovery["after"], f"{mid} ({low} to {high})", recovery["way"]])
-    return build_text_frame(["workload", "after", "caught up in (90 %)", "method"], rows)

@@ -6,37 +6,31 @@ The base class `Result` displays `_answer` as the title (after any warning of `_
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby, product
 from typing import TYPE_CHECKING, NamedTuple
 
-from meshlab.api.analysis.failures import SteadyState
 from meshlab.api.analysis.latency import format_latency
 from meshlab.api.result import Result, as_warnings, build_frame, build_text_frame, format_name_list
-from meshlab.model import Topology
-from meshlab.model.health.forks import assume_upgraded, find_missed_forks
-from meshlab.model.messages.sanitize import join_names
 from meshlab.model.network.internet import get_internet_routes, list_uplink_assumptions
 from meshlab.model.platform.chain_service import ChainService
-from meshlab.model.site_providers import list_site_providers
-from meshlab.model.tables.chain_clients import list_running_clients
-from meshlab.planning.latency import Latency
-from meshlab.planning.latency.chains.course import NOTICEABLE_SHARE
-from meshlab.planning.latency.chains.model import find_modelled_service
-from meshlab.planning.latency.chains.origins import list_origins, list_replica_machines
-from meshlab.planning.latency.chains.year import ChainYear
-from meshlab.planning.latency.hops import format_failed_share
-from meshlab.planning.latency.questions import trace_request
-from meshlab.planning.latency.state import SettledState
-from meshlab.planning.latency.trace import RequestOptions
-from meshlab.simulate.scenario.kinds.table import KINDS
+from meshlab.model.resolved_design import ResolvedDesign
+from meshlab.model.states import DEGRADED_SHARE, State
+from meshlab.simulate.latency import Latency
+from meshlab.simulate.latency.questions import trace_request
+from meshlab.simulate.paths.hops import format_failed_share
+from meshlab.simulate.paths.state import SettledState
+from meshlab.simulate.paths.trace import RequestOptions
+from meshlab.simulate.requests.model import LATENCY_SAMPLES, find_modelled_service
+from meshlab.simulate.requests.origins import list_origins, list_replica_machines
+from meshlab.simulate.verdict.losses import Loss
+from meshlab.simulate.verdict.table import get_loss_table
 
 if TYPE_CHECKING:
     import pandas as pd
 
-_SAMPLES = 20_000
 _ABOUT_EQUAL = 0.99
-_PHYSICAL_KINDS = ("site", "zone", "uplink", "link", "host", "group")
 _CONTROL_KINDS = ("raft-group", "orchestrator")
 _STAGES = {"network": "the network", "queue": "the queue", "processor": "the node's own work"}
 """The kinds of hop of a request to a chain, as a sentence names them."""
@@ -48,9 +42,10 @@ class _ChainPaths(Result):
     It assumes that outdated clients are upgraded, since a chain that has missed a hard fork is down in any case.
     """
 
-    def __init__(self, design: Topology) -> None:
-        self._outdated = list(find_missed_forks(design))
-        self._design = assume_upgraded(design)
+    def __init__(self, design: ResolvedDesign) -> None:
+        self._outdated = list(design.missed_forks)
+        self._table = get_loss_table(design.upgraded)
+        self._design = design.upgraded.topology
         services = self._design.platform.chain_services
         self._services = {
             service.main.name: service for service in services if list_replica_machines(service)
@@ -93,70 +88,46 @@ class _Dependency(NamedTuple):
 class ChainDependencies(_ChainPaths):
     """The components whose loss alone stops a chain or fails its requests. Returned by `Chains.dependencies`."""
 
-    def __init__(self, design: Topology) -> None:
+    _max_unfolded_notes = 1
+
+    def __init__(self, design: ResolvedDesign) -> None:
         super().__init__(design)
-        self._healthy = SteadyState(self._design, ())
-        self._serving = [chain for chain in self._services if self._healthy.states[chain].serving]
-        self._kinds = self._list_candidates() if self._serving else {}
-        self._needs: dict[str, list[_Dependency]] = {chain: [] for chain in self._serving}
-        for component in self._kinds:
-            for dependency in self._list_dependents(component):
-                self._needs[dependency.chain].append(dependency)
+        self._rows = {chain: self._table.list_rows(chain) for chain in self._services}
+        serving = [chain for chain, rows in self._rows.items() if rows[0].state.serving]
+        self._needs = {chain: list(self._iter_dependencies(chain)) for chain in serving}
 
-    def _list_dependents(self, component: str) -> Iterator[_Dependency]:
-        after = SteadyState(self._design, [component])
-        kind = self._kinds[component]
-        for chain in self._serving:
-            if not after.states[chain].serving:
-                yield _Dependency(chain, component, kind, stops=True, failed_fraction=1.0)
-            elif requests := after.requests.get(chain):
-                failed = requests.failed_fraction
-                if failed > self._healthy.requests[chain].failed_fraction + NOTICEABLE_SHARE:
-                    yield _Dependency(chain, component, kind, stops=False, failed_fraction=failed)
-
-    def _list_candidates(self) -> dict[str, str]:
-        """Return the kind of everything whose failure may stop a chain, by name."""
-        design = self._design
-        kinds = {}
-        for component in design:
-            is_modelled = not KINDS["fail"].check_target(component, design)
-            is_pool = getattr(component, "technology", "") == "pool"
-            if component.kind in (*_PHYSICAL_KINDS, *_CONTROL_KINDS) and is_modelled and not is_pool:
-                kinds[component.name] = component.kind
-        for service in self._services.values():
-            kinds |= dict.fromkeys(service.machines, "machine")
-        kinds |= dict.fromkeys(list_site_providers(design), "provider")
-        return kinds | dict.fromkeys(list_running_clients(design), "client")
+    def _iter_dependencies(self, chain: str) -> Iterator[_Dependency]:
+        usual, *rows = self._rows[chain]
+        for row in rows:
+            stops = row.state is State.DOWN
+            if stops or row.failed_fraction > usual.failed_fraction + DEGRADED_SHARE:
+                for loss in row.losses:
+                    yield _Dependency(chain, loss.name, loss.kind, stops, row.failed_fraction)
 
     def _describe(self) -> str:
-        sentences = []
-        if down := [chain for chain in self._services if chain not in self._serving]:
-            sentences.append(f"Down even without a failure: {format_name_list(down)}")
-        sentences += [self._describe_stops(), self._describe_failing()]
+        if down := [chain for chain in self._services if chain not in self._needs]:
+            return f"Down even without a failure: {format_name_list(down)}"
+        by_loss: dict[Loss, list[_Dependency]] = defaultdict(list)
+        for need in (need for needs in self._needs.values() for need in needs):
+            by_loss[Loss(need.kind, need.component)].append(need)
+        if not by_loss:
+            return f"No single loss fails requests to {format_name_list(self._needs, 3)}"
+        loss, needs = max(by_loss.items(), key=lambda item: sum(need.failed_fraction for need in item[1]))
+        worst = max(needs, key=lambda need: need.failed_fraction)
+        effect = f"fails {format_failed_share(worst.failed_fraction)} of the requests to {worst.chain}"
+        if worst.stops:
+            effect = f"stops {self._name_chains([need.chain for need in needs if need.stops])}"
+        if len(by_loss) == 1:
+            return f"Losing {loss} {effect}, and no other single loss fails requests"
+        return f"Losing {loss} {effect}; it is the worst of {len(by_loss)} single losses that fail requests"
+
+    @property
+    def notes(self) -> Sequence[str]:
         needed = {need.component for needs in self._needs.values() for need in needs}
-        control = [name for name, kind in self._kinds.items() if kind in _CONTROL_KINDS]
-        if unneeded := [name for name in control if name not in needed]:
-            sentences.append(f"Running replicas do not need {format_name_list(unneeded)}")
-        return ". ".join(filter(None, sentences))
-
-    def _describe_stops(self) -> str:
-        chains_by_kinds: dict[str, list[str]] = {}
-        for chain, needs in self._needs.items():
-            if kinds := dict.fromkeys(need.kind for need in needs if need.stops):
-                chains_by_kinds.setdefault(join_names(kinds, "or"), []).append(chain)
-        phrases = [
-            f"one {kinds} stops {self._name_chains(names)}" for kinds, names in chains_by_kinds.items()
-        ]
-        if phrases:
-            return f"Losing {'; '.join(phrases)}"
-        return f"No single loss stops {format_name_list(self._serving)}" if self._serving else ""
-
-    def _describe_failing(self) -> str:
-        phrases = []
-        for chain, needs in self._needs.items():
-            if shares := [need.failed_fraction for need in needs if not need.stops]:
-                phrases.append(f"{format_failed_share(max(shares))} to {chain}")
-        return f"One loss can also fail requests: {format_name_list(phrases, 3)}" if phrases else ""
+        losses = (row.loss for chain in self._needs for row in self._rows[chain])
+        control = dict.fromkeys(loss.name for loss in losses if loss.kind in _CONTROL_KINDS)
+        unneeded = [name for name in control if name not in needed]
+        return [f"Running replicas do not need {format_name_list(unneeded)}."] if unneeded else []
 
     def to_frame(self) -> pd.DataFrame:
         """Return the ``kind`` of each dependency, by chain and component, and whether its loss ``stops`` the chain.
@@ -190,7 +161,7 @@ def _name_by_kind(needs: Iterable[_Dependency]) -> str:
 class ChainCuts(_ChainPaths):
     """The fewest connections whose loss cuts a chain off from the internet. Returned by `Chains.cuts`."""
 
-    def __init__(self, design: Topology) -> None:
+    def __init__(self, design: ResolvedDesign) -> None:
         super().__init__(design)
         self._cuts = {chain: self._find_cut(service) for chain, service in self._services.items()}
 
@@ -253,13 +224,12 @@ class _Route(NamedTuple):
     users: str
     latency: Latency
     mean_s: Mapping[str, float]
-    p99_s: float
 
 
 class ChainLatency(_ChainPaths):
     """The time that requests spend in the network, the queue and the node. Returned by `Chains.latency`."""
 
-    def __init__(self, design: Topology) -> None:
+    def __init__(self, design: ResolvedDesign) -> None:
         super().__init__(design)
         chains = [chain for chain in self._services if find_modelled_service(self._design, chain)]
         self._services = {chain: self._services[chain] for chain in chains}
@@ -268,17 +238,14 @@ class ChainLatency(_ChainPaths):
 
     def _trace(self, chain: str, healthy: SettledState) -> Iterator[_Route]:
         service = self._services[chain]
-        year = ChainYear(healthy, service)
         for origin in list_origins(self._design, service):
-            options = RequestOptions(samples=_SAMPLES, at_peak=True, origin=origin.name)
+            options = RequestOptions(samples=LATENCY_SAMPLES, at_peak=True, origin=origin.name)
             latency = trace_request(chain, healthy, options).summarize()
             mean_s = dict.fromkeys(_STAGES, 0.0)
             for hop in latency.shares:
                 mean_s[hop.kind] += hop.mean
-            # `compare`, `explore` and the report show this p99. That of `latency` is from other samples.
-            p99_s = year.measure_latency(origin.name).p99_s
             users = origin.name if self._design.users else "assumed callers"
-            yield _Route(chain, users, latency, mean_s, p99_s)
+            yield _Route(chain, users, latency, mean_s)
 
     def _describe(self) -> str:
         if failing := dict.fromkeys(route.chain for route in self._routes if not route.latency.shares):
@@ -305,7 +272,7 @@ class ChainLatency(_ChainPaths):
         """Return the mean ``network_ms``, ``queue_ms`` and ``node_ms``, and ``p99_ms``, by chain and users."""
         rows = []
         for route in self._routes:
-            times_s = (*route.mean_s.values(), route.p99_s)
+            times_s = (*route.mean_s.values(), route.latency.p99.value)
             rows.append((route.chain, route.users, *(1000 * time_s for time_s in times_s)))
         times = dict.fromkeys(("network_ms", "queue_ms", "node_ms", "p99_ms"), float)
         return build_frame(rows, {"chain": str, "users": str, **times}, 2)

@@ -3,48 +3,38 @@
 The "base" is the design before the change. Each "question" (review, N+1, cost, plan and so on) gets an `Answer` with
 its value before and after, and its problems; any problem fails the check. "Effects" describe what applying the change
 does to the running cluster, and "limits" what the check could not cover.
-
-The base class `Result` displays `_answer` as the title (after any warning of `_describe_caveat`), the table of
-`_display_frame` and the notes. It collapses ("folds") the rows for which `_fold_rows` gives a noun to count them by.
 """
 
 from __future__ import annotations
 
 import re
+import textwrap
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from datetime import date
-from functools import cached_property
 from itertools import chain, zip_longest
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
 from meshlab.api.analysis.patched_nodes import with_patched_nodes
 from meshlab.api.result import SHOWN, Result, as_warnings, build_frame
+from meshlab.base.messages.sanitize import format_count, join_truncated
+from meshlab.base.reporting.markdown import escape_around_code
+from meshlab.capacity.cost.line import USER_PRICES_LABEL
+from meshlab.capacity.cost.price_notes import list_bill_notes
+from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign, is_worse
+from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
+from meshlab.capacity.forecast.volume_limits import describe_small_requests
+from meshlab.capacity.progress import Progress
+from meshlab.capacity.regressions import Answer, answer_questions, describe_downtime_change
+from meshlab.capacity.report.formatting import span
+from meshlab.capacity.service_changes import describe_service_changes, list_downtime_changes
 from meshlab.model import Topology
-from meshlab.model.assumptions.scope import compute_scope
 from meshlab.model.chains.recovery import estimate_recovery
-from meshlab.model.messages.sanitize import format_count, join_names, join_truncated
+from meshlab.model.resolved_design import resolve
 from meshlab.model.spec.talos_options import resolve_talos_options
 from meshlab.model.tables.loading import load_prices
-from meshlab.planning.capacity.unknown_storage import describe_unknown_storage
-from meshlab.planning.capacity.volume_limits import describe_small_requests
-from meshlab.planning.cost.line import USER_PRICES_LABEL
-from meshlab.planning.cost.price_notes import list_bill_notes
-from meshlab.planning.progress import Progress
-from meshlab.planning.regressions import (
-    Answer,
-    DesignResults,
-    compare_results,
-    describe_increase,
-    describe_service_changes,
-    list_compared_services,
-    list_outweighed,
-    list_slower_links,
-)
-from meshlab.planning.report.formatting import span
 from meshlab.provision.edit_limits import describe_partial_edits
-from meshlab.provision.guard.data import UNLISTED
 from meshlab.provision.modelled.change import predict_change
 from meshlab.provision.modelled.predicted_change import PredictedChange
 from meshlab.provision.plan.data_loss import PARTIAL_CHAIN_DATA
@@ -52,9 +42,10 @@ from meshlab.provision.plan.preview import format_monthly_cost
 from meshlab.provision.run.change_summary import MAX_NAMES, format_effects, format_spec_edits
 from meshlab.provision.run.spec_edits import compare_specs
 from meshlab.provision.unapplied import describe_unapplied_settings, describe_unused_replica_names
-from meshlab.reporting.markdown import escape_around_code
 from meshlab.review.blockers import describe_blockers
-from meshlab.review.table import DATA_LOSS_RISK
+from meshlab.review.compatibility import parse_version
+from meshlab.review.table import NO_BRING_UP_RISK
+from meshlab.simulate.verdict.headlines import describe_row, describe_survival
 from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
 
 if TYPE_CHECKING:
@@ -62,8 +53,11 @@ if TYPE_CHECKING:
 
 MAX_COMMENT_WORDS = 200
 _MAX_LINE_WORDS = 40
+_LINE_WIDTH = 120
 _MAX_EDITS = 3
 _MAX_EDIT_WORDS = 12
+_BY_IMPORTANCE = ("N+1", "plan", "quorum", "capacity", "downtime", "requests", "review", "cost")
+"""The order in which questions give the title its problem: what users would see comes first."""
 
 
 class DesignCheck(Result):
@@ -79,15 +73,26 @@ class DesignCheck(Result):
         progress: Progress,
     ) -> None:
         self._budget = arguments.check_budget(budget)
-        self._horizon_s = horizon
-        progress(0, 3, "the design")
-        self._after = DesignResults(with_patched_nodes(topology), day, horizon)
-        progress(1, 3, "the base")
-        self._before = None if base is None else DesignResults(with_patched_nodes(base), day, horizon)
-        progress(2, 3, "the plan")
+        unknown_versions: list[str] = []
+        if base is not None:
+            unknown_versions = [
+                key for key in base.versions.unstated if key not in topology.versions.unstated
+            ]
+            base = _assume_no_downgrade(base, topology)
+            topology = topology.keep_versions(base.versions)
+        self._after = _evaluate(topology, day, horizon)
+        self._before = None if base is None else _evaluate(base, day, horizon)
+        progress(0, 2, "the design")
+        comparisons = answer_questions(self._before, self._after, self._budget)
+        progress(1, 2, "the plan")
         self._change = predict_change(base, topology)
-        comparisons = tuple(compare_results(self._before, self._after, self._budget))
-        self._plan_answer = _answer_plan(self._change, base, topology)
+        of_change = _answer_plan(self._change, base)
+        if unknown_versions:
+            doubt = f"any upgrade is unknown, because the base has no `versions.{unknown_versions[0]}`"
+            of_change = replace(of_change, after=f"{of_change.after}; {doubt}")
+        of_spec = _list_old_refusals(self._change, topology)
+        self._plan_answer = replace(of_change, problems=(*of_change.problems, *of_spec))
+        self._is_unplannable = bool(of_spec) and not of_change.problems
         self._answers = (*comparisons, self._plan_answer)
         self._edits = [] if base is None else compare_specs(base, topology)
         self._effects = (
@@ -99,21 +104,19 @@ class DesignCheck(Result):
 
     @property
     def passed(self) -> bool:
-        """Whether nothing regressed, and the cost is known to be within any budget."""
+        """Whether nothing regressed, `plan` accepts the spec, and the cost is known to be within any budget."""
         return not any(answer.problems for answer in self._answers)
 
     def __bool__(self) -> bool:
         return self.passed
 
-    def _list_old_refusals(self) -> list[str]:
-        """Return why `plan` refuses the spec although the change is not the reason. `passed` ignores this."""
-        refusal = self._change.old_refusal
-        return [_first_sentence(refusal)] if refusal else []
+    def _list_failed_questions(self) -> list[str]:
+        return [answer.question for answer in self._answers if answer.problems]
 
     def _list_unknown_answers(self) -> list[str]:
         """Return the questions that lack an input. `passed` ignores them, unless the base had that input."""
         is_unknown = {
-            "N+1": self._after.headroom.status == "unknown",
+            "N+1": self._after.n_plus_one.status == "unknown",
             "capacity": bool(describe_unknown_storage(self._after.topology)),
         }
         return [question for question in is_unknown if is_unknown[question]]
@@ -122,7 +125,7 @@ class DesignCheck(Result):
         """Return the old review errors and the unknown sizes. If the review fails, its row lists the errors instead."""
         after = self._after
         is_review_passed = not any(answer.problems for answer in self._answers if answer.question == "review")
-        blockers = describe_blockers(after.topology, day=after.day) if is_review_passed else ""
+        blockers = describe_blockers(after.topology, day=after.resolved.day) if is_review_passed else ""
         return ". ".join(filter(None, (blockers, describe_unknown_storage(after.topology))))
 
     @property
@@ -132,13 +135,25 @@ class DesignCheck(Result):
 
     @property
     def _answer(self) -> str:
-        failed = join_names(answer.question for answer in self._answers if answer.problems)
         subject = f"Check of {self._after.topology.name}"
-        if failed:
-            return f"{subject} failed: {failed}"
-        if self._before is None or self._change.old_refusal:
-            return f"{subject} passed"
-        return f"{subject} passed: {self._plan_answer.after}"
+        if not self.passed:
+            return f"{subject} failed: {_first_sentence(self._find_main_problem())}"
+        verdict = f"{subject} passed"
+        if self._before and not self._change.old_refusal:
+            verdict += f": the change causes no regression, and involves {self._plan_answer.after}"
+        # "Passed" alone would hide a flaw that the base has too, or an unknown load.
+        table = self._after.upgraded.table
+        if self._after.failing_findings or (table.services and self._before is None):
+            return f"{verdict}. {describe_survival(table)}"
+        return verdict
+
+    def _find_main_problem(self) -> str:
+        if rows := self._after.usual_failures:
+            return describe_row(rows[0])
+        failed = [answer for answer in self._answers if answer.problems]
+        if self._is_unplannable and len(failed) > 1:
+            failed.remove(self._plan_answer)  # That refusal is not about the change.
+        return min(failed, key=lambda answer: _BY_IMPORTANCE.index(answer.question)).problems[0]
 
     @property
     def notes(self) -> Sequence[str]:
@@ -149,7 +164,11 @@ class DesignCheck(Result):
 
     def _select_notes(self, count: int | None) -> tuple[str, ...]:
         """Return `count` notes, preferring the first problem of each question, the effects, and then the limits."""
-        problems = [[f"{answer.question}: {text}" for text in answer.problems] for answer in self._answers]
+        questions = {text: answer.question for answer in self._answers for text in answer.problems}
+        problems = [
+            [f"{question}: {text}" for text, question in questions.items() if question == answer.question]
+            for answer in self._answers
+        ]
         first_problems = [texts[0] for texts in problems if texts]
         # The second problem of every question comes before any third one.
         rounds = zip_longest(*(texts[1:] for texts in problems))
@@ -163,30 +182,38 @@ class DesignCheck(Result):
 
     def _iter_limits(self) -> Iterator[str]:
         before, after = self._before, self._after
+        if before and not (after.are_chains_proven or after.failing_findings):
+            yield f"{describe_survival(after.upgraded.table)}."
         has_patches = any(resolve_talos_options(after.topology, m).patches for m in after.topology.machines)
         if has_patches and (self._change.reconfigured or self._change.reboots):
             yield "In patches, only firewalls, pod limits, reservations, labels and taints are analyzed."
         yield from self._unapplied
         if refusal := self._change.old_refusal:
-            scope = " Its restarts may be incomplete." if before else ""
-            yield f"`plan` refuses {'both specs' if before else 'the spec'}: {_first_sentence(refusal)}.{scope}"
+            if _accepts_no_bring_up(after.topology):
+                yield f"Accepted: `plan` refuses the spec: {_first_sentence(refusal)}."
+            else:
+                risk = f"{{rule: {NO_BRING_UP_RISK}, reason: ...}}"
+                yield f"If another tool builds this cluster, add `{risk}` to `accepted-risks`."
+            if before:
+                yield "`plan` refuses the base too, so the list of restarts may be incomplete."
         if before is None:
-            yield "There is no base, so only review errors, today's shortages and the budget can fail."
+            yield "There is no base, so only review errors, what fails today, the plan and the budget can fail."
         else:
             accepted = {risk.rule for risk in before.topology.accepted_risks}
             if rules := [risk.rule for risk in after.topology.accepted_risks if risk.rule not in accepted]:
                 yield f"Newly accepted risks: {join_truncated(rules, 4)}."
             yield from describe_service_changes(before, after)
-            if slower := list_slower_links(before, after):
+            if slower := _list_slower_links(before.topology, after.topology):
                 yield f"Slower links, whose need between machines is unknown: {join_truncated(slower, 4)}."
-            for name in list_outweighed(before, after):
-                yield f"The internal service {describe_increase(name, before, after)}; the workloads count more."
-        if unavailable := after.headroom.unavailable:
+            for change in list_downtime_changes(before, after):
+                if change.excuse:
+                    yield f"Allowed, because {change.excuse}: {describe_downtime_change(change)}."
+        if unavailable := [name for name in after.n_plus_one.unavailable if name not in after.table.services]:
             yield f"Regardless of N+1 capacity, a single loss takes down {join_truncated(unavailable, 4)}."
-        yield from describe_small_requests(after.topology, after.day)
-        yield from compute_scope(after.topology).notes
-        if after.headroom.status == "unknown":
-            yield after.headroom.answer
+        yield from describe_small_requests(after.topology, after.resolved.day)
+        yield from after.resolved.coverage.notes
+        if after.n_plus_one.status == "unknown":
+            yield after.n_plus_one.answer
         if self._budget is not None:
             if any(USER_PRICES_LABEL in text for text in after.cost.missing):
                 yield "Put your prices in prices.csv beside the spec, with the columns item, price and unit."
@@ -194,8 +221,7 @@ class DesignCheck(Result):
         elif after.cost.missing:
             items = (text.partition(": ")[0] for text in after.cost.missing)
             yield f"Without a price: {join_truncated(items, 3)}."
-        summed = join_truncated(list_compared_services(before, after), 4) or "nothing"
-        yield f"Forecasts cover {span(self._horizon_s)} and rest on the spec's estimates. Downtime sums {summed}."
+        yield f"Forecasts cover {span(after.conditions.horizon_s)} and rest on the spec's estimates."
 
     def to_frame(self) -> pd.DataFrame:
         """Return ``before``, ``after``, ``passed`` and ``problems`` by question."""
@@ -234,7 +260,7 @@ class DesignCheck(Result):
             "reboots": self._change.reboots,
             "reconfigured": list(self._change.reconfigured),
             "outages": self._change.outages,
-            "erased": _list_erased(self._change),
+            "erased": self._change.erased,
             "operations": list(self._change.operations),
             "effects": list(map(asdict, self._change.effects)),
             "syncs": list(map(asdict, _estimate_syncs(self._change, self._after.topology))),
@@ -244,7 +270,10 @@ class DesignCheck(Result):
     def to_markdown(self, verbose: bool = False) -> str:
         """Return a pull request comment. It has fewer than 200 words, unless `verbose` asks for every problem."""
         title = self.title if verbose else _limit_words(self.title)
-        head = [f"**{_escape(title)}**"]
+        # Markdown joins these lines again.
+        head = textwrap.wrap(
+            f"**{_escape(title)}**", _LINE_WIDTH, break_long_words=False, break_on_hyphens=False
+        )
         if edits := format_spec_edits(self._edits, None if verbose else _MAX_EDITS, "`--verbose`"):
             head.append("")
             # An indented code block, which no value can end.
@@ -273,34 +302,46 @@ class ChangeChecker:
 
     def __init__(self, base: Topology, day: date, horizon: float) -> None:
         self._base = base
-        self._day = day
-        self._horizon_s = horizon
-
-    @cached_property
-    def _before(self) -> DesignResults:
-        return DesignResults(with_patched_nodes(self._base), self._day, self._horizon_s)
+        self._before = _evaluate(base, day, horizon)
 
     def list_problems(self, topology: Topology) -> list[str]:
-        """Return the reasons why the check of a changed design fails; none if it passes."""
-        after = DesignResults(with_patched_nodes(topology), self._day, self._horizon_s)
+        """Return the problems that the change causes. Those that the base has too are not among them."""
+        before = self._before
+        after = _evaluate(topology, before.resolved.day, before.conditions.horizon_s)
         answers = (
-            *compare_results(self._before, after, None),
-            _answer_plan(predict_change(self._base, topology), self._base, topology),
+            *answer_questions(before, after, None),
+            _answer_plan(predict_change(self._base, topology), self._base),
         )
-        return [problem for answer in answers for problem in answer.problems]
+        old_shares = {row.service: row.failed_fraction for row in before.usual_failures}
+        inherited = [
+            describe_row(row)
+            for row in after.usual_failures
+            if not is_worse(row.failed_fraction, old_shares.get(row.service, 0.0))
+        ]
+        return [problem for answer in answers for problem in answer.problems if problem not in inherited]
 
 
-def _answer_plan(change: PredictedChange, base: Topology | None, topology: Topology) -> Answer:
+def _evaluate(spec: Topology, day: date, horizon_s: float) -> EvaluatedDesign:
+    return EvaluatedDesign(resolve(with_patched_nodes(spec), day), Conditions(horizon_s))
+
+
+def _list_slower_links(before: Topology, after: Topology) -> list[str]:
+    old = {link.name: link.bandwidth for link in before.links}
+    return [link.name for link in after.links if 0 < link.bandwidth < old.get(link.name, 0.0)]
+
+
+def _assume_no_downgrade(base: Topology, topology: Topology) -> Topology:
+    """A base without a version can run an earlier default, so a spec that states one may only record it."""
+    versions = {
+        key: min(getattr(base.versions, key), getattr(topology.versions, key), key=parse_version)
+        for key in base.versions.unstated
+        if key not in topology.versions.unstated
+    }
+    return replace(base, versions=base.versions.state(**versions)) if versions else base
+
+
+def _answer_plan(change: PredictedChange, base: Topology | None) -> Answer:
     """Answer whether the change can be applied to the running cluster."""
-    problems = list(change.refusals)
-    # Only a newly accepted risk permits the loss: one that the base already has was about other data.
-    new_risks = set(topology.accepted_risks).difference(base.accepted_risks if base else ())
-    last_copies = [*_list_dropped_vaults(base, topology), *change.last_copies]
-    if last_copies and all(risk.rule != DATA_LOSS_RISK for risk in new_risks):
-        problems.append(
-            f"the change removes the last copy of the data of {join_names(last_copies)}. If that is"
-            f" intended, add `{{rule: {DATA_LOSS_RISK}, reason: ...}}` to `accepted-risks`"
-        )
     partial_count = sum(loss.kind == PARTIAL_CHAIN_DATA for loss in change.losses)
     counts = {
         "restart": len(change.restarts),
@@ -317,25 +358,18 @@ def _answer_plan(change: PredictedChange, base: Topology | None, topology: Topol
         after = ", ".join(format_count(count, noun) for noun, count in counts.items() if count)
     else:
         after = "no restart" if base else "possible"
-    return Answer(question="plan", before="", after=after, problems=tuple(dict.fromkeys(problems)))
+    return Answer(question="plan", before="", after=after, problems=change.problems)
 
 
-def _list_erased(change: PredictedChange) -> list[dict[str, str]]:
-    """Return the erased volumes, and a placeholder for each retired machine without one.
-
-    The model knows only the volumes of Vault and the chains, so such a machine may hold other data.
-    """
-    erased = [{"name": loss.name, "machine": loss.machine} for loss in change.losses]
-    listed = {loss.machine for loss in change.losses}
-    others = [machine for machine in change.retired if machine not in listed]
-    return erased + [{"name": f"{machine}:{UNLISTED}", "machine": machine} for machine in others]
+def _accepts_no_bring_up(topology: Topology) -> bool:
+    return any(risk.rule == NO_BRING_UP_RISK for risk in topology.accepted_risks)
 
 
-def _list_dropped_vaults(base: Topology | None, topology: Topology) -> list[str]:
-    """Return the Vaults that the change drops. No plan deletes them, but none unseals or backs them up any more."""
-    if base is None or any(workload.role == "vault" for workload in topology.workloads):
+def _list_old_refusals(change: PredictedChange, topology: Topology) -> list[str]:
+    """Return why `plan` refuses the spec although the change is not the reason, unless the spec accepts that."""
+    if not change.old_refusal or _accepts_no_bring_up(topology):
         return []
-    return [workload.name for workload in base.workloads if workload.role == "vault"]
+    return [f"{_first_sentence(change.old_refusal)}. `meshlab plan` shows the whole refusal"]
 
 
 @dataclass(frozen=True)

@@ -23,16 +23,14 @@ from meshlab.api.result import (
     mark_scope_notes,
     reword_note,
 )
+from meshlab.base.errors import LiveError
+from meshlab.capacity.cost import CostItem, monthly_cost
+from meshlab.capacity.cost.allocation import allocate_bill
+from meshlab.capacity.cost.price_notes import split_bill_notes
+from meshlab.capacity.cost.price_sampling import PriceSampler
+from meshlab.capacity.report import formatting
 from meshlab.model import InputError, Topology
-from meshlab.model.assumptions.scope import compute_scope
-from meshlab.model.errors import LiveError
-from meshlab.planning.capacity.dated_demand import without_planned
-from meshlab.planning.cost import CostItem, monthly_cost
-from meshlab.planning.cost.allocation import allocate_bill
-from meshlab.planning.cost.price_notes import split_bill_notes
-from meshlab.planning.cost.price_sampling import PriceSampler
-from meshlab.planning.reference_date import today
-from meshlab.planning.report import formatting
+from meshlab.model.resolved_design import resolve
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -153,7 +151,7 @@ class Cost(Result):
             raise InputError.single(
                 "by", f"cannot divide the bill by {by!r}", "use item, namespace or workload"
             )
-        topology = without_planned(topology, today())
+        topology = resolve(topology).topology
         samples, seed = arguments.check_sampling(samples, seed)
         live_prices, notes = _fetch_live_prices(topology, aws, required) if aws else ({}, ())
         *self._items, self._total = monthly_cost(
@@ -171,7 +169,7 @@ class Cost(Result):
                 self._notes += (
                     f"unknown or too low, for lack of a price or size: {format_name_list(names)}",
                 )
-            self._notes += (_ALLOCATION_NOTE, *mark_scope_notes(compute_scope(topology)))
+            self._notes += (_ALLOCATION_NOTE, *mark_scope_notes(resolve(topology).coverage))
         self._samples = samples
         self._seed = seed
 
@@ -197,11 +195,7 @@ class Cost(Result):
         return self._total.monthly.mid
 
     @property
-    def _heading(self) -> str:
-        """The title without the largest item, which is the first row."""
-        return self.title if self._shares else self._describe_total()
-
-    def _describe_total(self) -> str:
+    def _answer(self) -> str:
         if all(item.missing for item in self._items):
             return "The cost is unknown: nothing in the spec has a price"
         total = self._total.monthly
@@ -211,21 +205,6 @@ class Cost(Result):
         if count := len(self._total.missing):
             title += f", plus {formatting.counted(count, 'item')} without a price"
         return title
-
-    @property
-    def title(self) -> str:
-        title = self._describe_total()
-        if all(item.missing for item in self._items):
-            return title
-        if len(self._shares) > 2:  # more than "idle" and "shared", which come last
-            name, share = next(iter(self._shares.items()))
-            idle_usd = self._shares["idle"].usd_per_month
-            if not share.usd_per_month or idle_usd is None:
-                return title
-            title += f". Of that, {idle_usd:,.0f} USD is idle; the" if round(idle_usd) else ". The"
-            return f"{title} largest {self._by} is {name} at {share.usd_per_month:,.0f} USD"
-        largest = max(self._items, key=lambda item: item.monthly.mid)
-        return f"{title}. The largest item is {formatting.cost_item(largest.item)} at {largest.monthly.mid:,.0f} USD"
 
     @property
     def notes(self) -> Sequence[str]:

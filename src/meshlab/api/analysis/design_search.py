@@ -19,24 +19,28 @@ from typing import TYPE_CHECKING, Any
 from meshlab.api.analysis.designs import Comparison
 from meshlab.api.analysis.frontier import build_design_frame, summarize_replicas
 from meshlab.api.result import SHOWN, as_warnings, build_text_frame, finish_plot, format_name_list
-from meshlab.availability import availability
+from meshlab.base.messages.sanitize import format_count
+from meshlab.base.messages.warning_note import WarningNote
+from meshlab.capacity.cost.hardware import estimate_purchase
+from meshlab.capacity.cost.price_sampling import PriceSampler
+from meshlab.capacity.explore import Exploration
+from meshlab.capacity.explore.chain_servers import list_errors
+from meshlab.capacity.explore.chains.choice import SETTLED, describe_rule
+from meshlab.capacity.explore.chains.exploration import find_closest, iter_violations, to_exploration
+from meshlab.capacity.explore.chains.scores import NO_WORSE, ScoredDesign, is_slower
+from meshlab.capacity.explore.chains.search import ChainSearch
 from meshlab.model import Topology
-from meshlab.model.chains.load import build_chain_load, describe_unknown_loads
+from meshlab.model.chains.load import describe_unknown_loads
 from meshlab.model.chains.request_settings import get_caller_settings
-from meshlab.model.health.forks import find_missed_forks
-from meshlab.model.messages.sanitize import format_count
-from meshlab.model.messages.warning_note import WarningNote
-from meshlab.model.parsing.image_names import is_open_release
-from meshlab.planning.cost.hardware import estimate_purchase
-from meshlab.planning.cost.price_sampling import PriceSampler
-from meshlab.planning.explore import Exploration
-from meshlab.planning.explore.chain_servers import list_errors
-from meshlab.planning.explore.chains.choice import SETTLED, describe_rule
-from meshlab.planning.explore.chains.exploration import find_closest, iter_violations, to_exploration
-from meshlab.planning.explore.chains.scores import NO_WORSE, ScoredDesign, is_slower
-from meshlab.planning.explore.chains.search import ChainSearch
-from meshlab.planning.latency.hops import format_failed_share, replace_infinities
+from meshlab.model.image_names import is_open_release
+from meshlab.model.resolved_design import resolve
 from meshlab.review.blockers import describe_blockers
+from meshlab.simulate.availability import availability
+from meshlab.simulate.paths.hops import format_failed_share, replace_infinities
+from meshlab.simulate.verdict.finding import combine_statuses
+from meshlab.simulate.verdict.headlines import capitalize, describe_finding
+from meshlab.simulate.verdict.row import Status
+from meshlab.simulate.verdict.table import get_loss_table
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -44,6 +48,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 _MAX_SHOWN_DESIGNS = 6
+_N_PLUS_ONE_LABELS = {Status.HOLDS: "yes", Status.UNKNOWN: "unknown", Status.FAILS: "no"}
 
 
 class DesignSearch(Comparison):
@@ -96,7 +101,7 @@ class DesignSearch(Comparison):
 
         ``failed_request_fraction`` is the yearly share of all requests to the chains. ``p99_ms`` is that of the slowest
         chain and group of users, and each group has a column too. With a promise, only the designs that keep it are
-        listed, if any does.
+        listed, if any does. A design in which a chain survives less than today beats only other such designs.
         """
         return build_design_frame(self._search.frontier, self._search.today)
 
@@ -111,7 +116,7 @@ class DesignSearch(Comparison):
     def to_frame(self) -> pd.DataFrame:
         """Return the current design and the frontier, with the columns of any other comparison of designs too.
 
-        ``downtime_min_per_year`` sums the chains.
+        ``downtime_min_per_year`` is that of the least available chain.
         """
         search = self._search
         frame = super().to_frame()
@@ -153,7 +158,7 @@ class DesignSearch(Comparison):
         for design in self._select_shown():
             name = f"{design.name} (recommended)" if design.name == self.recommended else design.name
             figures = (f"{design.usd_per_month:,.0f}", format_failed_share(design.failed_fraction))
-            spare = "yes" if design.has_n_plus_one else "no"
+            spare = _N_PLUS_ONE_LABELS[combine_statuses(score.n_plus_one for score in design.chains.values())]
             rows.append((name, *figures, _format_ms(design.p99_s), spare, summarize_replicas(design)))
         return build_text_frame(("design", "USD/month", "failed requests", "p99", "N+1", "replicas"), rows)
 
@@ -187,7 +192,7 @@ class DesignSearch(Comparison):
             )
         else:
             answer = f"Build {design.name} for {bill}: {self._compare(design)}"
-        if weak := [chain for chain, score in design.chains.items() if not score.has_n_plus_one]:
+        if weak := [chain for chain, score in design.chains.items() if score.n_plus_one is Status.FAILS]:
             answer += f". It lacks N+1 capacity for {format_name_list(weak)}"
         return answer
 
@@ -222,6 +227,7 @@ class DesignSearch(Comparison):
             yield from as_warnings(self._iter_floors(design))
         if design.changes:
             yield WarningNote(f"Changes ({self._format_price(design)}): {'; '.join(design.changes)}.")
+        yield from self._iter_lost_levels()
         if unprotected := self._list_chains_losing_proxy():
             yield WarningNote(
                 f"Without its proxy, {format_name_list(unprotected)} can fail more requests in a failover or a spike. "
@@ -245,6 +251,17 @@ class DesignSearch(Comparison):
                 rival = search.designs[certainty.runner_up]
                 yield f"It loses most often to {rival.name}: {'; '.join(rival.changes) or 'no change'}."
 
+    def _iter_lost_levels(self) -> Iterator[str]:
+        """Yield a warning for each chain that the featured design makes survive less than today."""
+        scorer, design = self._search.scorer, self._featured
+        table = get_loss_table(resolve(design.topology, scorer.day).upgraded)
+        for chain, score in design.chains.items():
+            if not score.keeps_level:
+                finding = table.judge(chain, scorer.levels[chain])
+                yield WarningNote(
+                    f"{capitalize(describe_finding(finding))}. The current design survives that."
+                )
+
     def _list_chains_losing_proxy(self) -> list[str]:
         today, featured = self._search.today.topology, self._featured.topology
         protected = [chain for chain in self._featured.chains if _has_proxy(today, chain)]
@@ -258,7 +275,7 @@ class DesignSearch(Comparison):
         for design in search.frontier:
             saving = self._featured.usd_per_month - design.usd_per_month
             is_reliable = design.has_n_plus_one and design.failed_fraction <= today.failed_fraction * NO_WORSE
-            if saving < 1 or not is_reliable:
+            if saving < 1 or not (is_reliable and design.keeps_levels):
                 continue
             for group, old_s in today.p99_by_group.items():
                 if is_slower(new_s := design.p99_by_group[group], old_s):
@@ -319,16 +336,19 @@ class DesignSearch(Comparison):
         if design.unpriced:
             items = format_name_list(item.partition(":")[0] for item in design.unpriced)
             yield f"The bills are lower bounds, which may exceed a budget: no price for {items}."
-        if outdated := find_missed_forks(topology):
+        if outdated := resolve(topology, search.scorer.day).missed_forks:
             names = format_name_list(outdated)
             yield WarningNote(f"The figures assume that the clients of {names} get the forks that they lack.")
-        loads = [build_chain_load(today, today.workload(chain)) for chain in search.scorer.weights]
+        current = resolve(today, search.scorer.day)
+        loads = [current.get_load(today.workload(chain)) for chain in search.scorer.weights]
         if unknown := describe_unknown_loads(loads):
             yield WarningNote(f"{unknown}. Until then, overload is left out.")
         new_chains = [workload for workload in topology.workloads if workload.name not in today]
         images = (image for workload in new_chains for image in (workload.image, workload.consensus_image))
         if open_images := list(dict.fromkeys(filter(is_open_release, images))):
-            yield f"No known release has every fork, so a bring-up needs a tag for {format_name_list(open_images)}."
+            yield WarningNote(
+                f"No known release has every fork, so a bring-up needs a tag for {format_name_list(open_images)}."
+            )
         if assumed := [
             c.name for c in topology if c.gaps and (c.name not in today or c.gaps != today[c.name].gaps)
         ]:

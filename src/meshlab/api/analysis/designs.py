@@ -33,20 +33,18 @@ from meshlab.api.result import (
     merge_caveats,
     reword_note,
 )
+from meshlab.capacity.explore import Exploration, formatting, voter_table
+from meshlab.capacity.explore.designs import CURRENT_DESIGN_NAME
+from meshlab.capacity.explore.pool_totals import PoolTotals, compute_pool_totals
+from meshlab.capacity.explore.sizing import size_pools
+from meshlab.capacity.forecast.checks import ClusterDemand
+from meshlab.capacity.forecast.exhaustion import find_first_limit
+from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
+from meshlab.capacity.inputs import describe_unused_inputs
+from meshlab.capacity.purchasing.schedule import build_schedule, summarize_purchases
 from meshlab.model import InputError, Topology, UnknownComponent
-from meshlab.model.health.forks import assume_upgraded
 from meshlab.model.imported_chains import list_chains
-from meshlab.model.messages.warning_note import WarningNote
-from meshlab.planning.capacity.checks import ClusterDemand
-from meshlab.planning.capacity.exhaustion import describe_unknown_inputs, find_first_limit
-from meshlab.planning.capacity.overloads import describe_usual_failures
-from meshlab.planning.capacity.unknown_storage import describe_unknown_storage
-from meshlab.planning.explore import Exploration, formatting, voter_table
-from meshlab.planning.explore.designs import CURRENT_DESIGN_NAME
-from meshlab.planning.explore.pool_totals import PoolTotals, compute_pool_totals
-from meshlab.planning.explore.sizing import size_pools
-from meshlab.planning.inputs import describe_unused_inputs
-from meshlab.planning.purchasing.schedule import build_schedule, summarize_purchases
+from meshlab.model.resolved_design import resolve
 from meshlab.review.blockers import describe_blockers
 from meshlab.views.progress_bar import NotebookProgressBar
 
@@ -131,7 +129,7 @@ class Comparison(Result):
         return self.exploration.recommendation.design
 
     def _describe_caveat(self) -> str:
-        design = assume_upgraded(self.exploration.today.design.topology)
+        design = resolve(self.exploration.today.design.topology).upgraded.topology
         services = self.exploration.services
         return ". ".join(
             filter(None, (describe_blockers(design, services), describe_unknown_storage(design)))
@@ -154,12 +152,9 @@ class Comparison(Result):
         leading_count = 1 if self.recommended else len(advice)
         return (
             *as_warnings((*self._caveats, *advice[:leading_count])),
-            *formatting.format_scope_notes(exploration),
             *formatting.format_n_plus_one(exploration),
             *advice[leading_count:],
-            *formatting.format_baseline_notes(exploration),
-            *formatting.format_rejections(exploration),
-            *formatting.format_price_notes(exploration),
+            *formatting.format_notes(exploration),
             *self._describe_table(),
         )
 
@@ -172,23 +167,19 @@ class Comparison(Result):
                 f"{len(exploration.designs)} designs, {optimal_count} Pareto-optimal. Shown: the current design, single"
                 " changes to it, and those near the recommendation. `to_frame()` and --json list all."
             )
-        if exploration.load:
-            notes.append(f"Latencies are for each request type alone, at {exploration.load:g} per second.")
         return notes
 
     def to_frame(self) -> pd.DataFrame:
-        """Return one row per design. ``downtime_min_per_year`` sums all services, or is that of `service`."""
+        """Return one row per design.
+
+        ``downtime_min_per_year`` is that of `service`, or else of the least available chain, application or service.
+        """
         exploration = self.exploration
         rows = []
         requests = list(exploration.today.measures.latency)
         for variant in exploration.designs:
             measures = variant.measures
-            if variant.design.name == self.recommended:
-                verdict = "recommended"
-            elif variant.rejected:
-                verdict = f"rejected: {variant.rejected.label}"
-            else:
-                verdict = "Pareto-optimal" if variant.front else "dominated"
+            verdict = formatting.format_verdict(variant, exploration)
             p99_ms = {kind: 1000 * latency.p99 for kind, latency in measures.latency.items()}
             figures = (variant.downtime_minutes, measures.cost_mid, measures.exhaustion_quantile(0.5))
             rows.append((variant.design.name, verdict, *figures, *map(p99_ms.get, requests)))
@@ -307,10 +298,6 @@ class WorkerSizing(Table):
         }
         title, notes = summarize_purchases(sizing, self._schedule)
         notes = mark_warnings(notes, self._schedule.warnings)
-        if self.date and (unknown := describe_unknown_inputs(demand, (sizing.end - day).days)):
-            title[0] = title[0].replace(f". {unknown}", "")  # The date is the answer, and these qualify it.
-            notes.insert(0, WarningNote(unknown))
-        title = [*describe_usual_failures(cluster, day), *title]
         notes += mark_warnings(sizing.headroom.caveats, sizing.headroom.warnings)
         notes += as_warnings(describe_unused_inputs(cluster))
         sentences = [reword_note(note, f"{note}.") for note in notes]
@@ -332,23 +319,6 @@ class WorkerSizing(Table):
     @cached_property
     def _totals(self) -> PoolTotals | None:
         return compute_pool_totals(self._sizing, [order.change for order in self._schedule.orders])
-
-    @property
-    def _heading(self) -> str:
-        """The title, with the numbers of the first orders instead of a description that the table repeats."""
-        schedule = self._schedule
-        dates = {
-            number: order.order_by
-            for number, order in enumerate(schedule.orders, 1)
-            if not order.is_automatic
-        }
-        if not dates:
-            return self.title
-        first_day = min(dates.values())
-        numbers = [str(number) for number, day in dates.items() if day == first_day]
-        orders = f"order{'s' if len(numbers) > 1 else ''} {format_name_list(numbers)}"
-        deadline, _, _ = schedule.next_order.partition(": ")
-        return self.title.replace(schedule.next_order, f"{deadline}: {orders}")
 
     def _display_frame(self) -> pd.DataFrame:
         return format_order_frame(self._schedule)

@@ -12,15 +12,15 @@ from meshlab.api.analysis.check import ChangeChecker
 from meshlab.api.analysis.design_search import DesignSearch
 from meshlab.api.analysis.designs import Comparison
 from meshlab.api.arguments import Duration
+from meshlab.base.errors import Problem
+from meshlab.capacity.explore import explore, parse_limits
+from meshlab.capacity.explore.chain_layouts import list_variable_chains
+from meshlab.capacity.explore.chains.search import list_searched_chains, search_chains
+from meshlab.capacity.explore.measures import DAYS_PER_MONTH
+from meshlab.capacity.progress import Progress
 from meshlab.model import InputError, Topology
-from meshlab.model.errors import Problem
-from meshlab.planning.explore import explore, parse_limits
-from meshlab.planning.explore.chain_layouts import list_variable_chains
-from meshlab.planning.explore.chains.search import list_searched_chains, search_chains
-from meshlab.planning.explore.measures import DAYS_PER_MONTH
-from meshlab.planning.progress import Progress
-from meshlab.planning.reference_date import today
-from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
+from meshlab.model.reference_date import today
+from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
 from meshlab.views.progress_bar import NotebookProgressBar
 
 _NO_FAILURE_RATES = (

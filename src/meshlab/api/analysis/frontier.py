@@ -6,15 +6,15 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.api.result import build_frame
+from meshlab.capacity.cost.price_sampling import PriceSampler
+from meshlab.capacity.explore import Exploration
+from meshlab.capacity.explore.chain_layouts import list_variable_chains
+from meshlab.capacity.explore.chains.fronts import Point, Tolerance, select_front
+from meshlab.capacity.explore.chains.scores import ScoredDesign, build_scorer
+from meshlab.capacity.explore.measures import DAYS_PER_MONTH
 from meshlab.model import InputError
-from meshlab.planning.cost.price_sampling import PriceSampler
-from meshlab.planning.explore import Exploration
-from meshlab.planning.explore.chain_layouts import list_variable_chains
-from meshlab.planning.explore.chains.fronts import Point, Tolerance, select_front
-from meshlab.planning.explore.chains.scores import ScoredDesign, build_scorer
-from meshlab.planning.explore.measures import DAYS_PER_MONTH
-from meshlab.planning.reference_date import today
-from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
+from meshlab.model.reference_date import today
+from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -10,15 +10,16 @@ The base class `Result` displays `_answer` as the title (after any warning of `_
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from meshlab.api import arguments
 from meshlab.api.analysis.failures import SteadyState, resolve_failure_targets
 from meshlab.api.arguments import Duration, Names
 from meshlab.api.result import (
+    SHOWN,
     Result,
     as_warnings,
     build_frame,
@@ -26,18 +27,20 @@ from meshlab.api.result import (
     finish_plot,
     format_name_list,
 )
-from meshlab.model import InputError, Topology, UnknownComponent, units
-from meshlab.model.assumptions.scope import compute_scope
-from meshlab.planning.assumptions import describe_assumed_fields
-from meshlab.planning.latency import REQUESTS, Latency, NoSuchRequest
-from meshlab.planning.latency.chains.model import find_modelled_service
-from meshlab.planning.latency.hops import format_failed_share as format_failed_share
-from meshlab.planning.latency.hops import replace_infinities
-from meshlab.planning.latency.notes import UNUSED_FIELDS
-from meshlab.planning.latency.questions import Request, trace_request
-from meshlab.planning.latency.state import SettledState
-from meshlab.planning.latency.trace import RequestOptions
+from meshlab.base import units
+from meshlab.capacity.assumptions import describe_assumed_fields
+from meshlab.model import InputError, Topology, UnknownComponent
+from meshlab.model.resolved_design import resolve
+from meshlab.model.states import DEGRADED_SHARE
 from meshlab.review.blockers import describe_blockers
+from meshlab.simulate.latency import REQUESTS, Latency, NoSuchRequest
+from meshlab.simulate.latency.questions import Request, trace_request
+from meshlab.simulate.paths.hops import format_failed_share, replace_infinities
+from meshlab.simulate.paths.notes import UNUSED_FIELDS
+from meshlab.simulate.paths.state import SettledState
+from meshlab.simulate.paths.trace import RequestOptions
+from meshlab.simulate.requests.model import LATENCY_SAMPLES, find_modelled_service, list_modelled_services
+from meshlab.simulate.requests.origins import list_origins
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -46,12 +49,13 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from meshlab.api.live.binding import InitialClusterState
-    from meshlab.planning.latency.over_time import LatencyPeriod
-    from meshlab.simulate import Scenario
+    from meshlab.simulate.latency.over_time import LatencyPeriod
+    from meshlab.simulate.scenario.scenario import Scenario
 
 Payload = str | tuple[str, str]
 """The size of each message, such as ``"64KiB"``, or the sizes of the request and of the response."""
 MAX_PAYLOAD_BYTES = 1e12
+DEFAULT_SAMPLES = 20_000
 _STEADY_STATE_NOTE = (
     "This is the steady state, after elections and rescheduling. A scenario shows the transition."
 )
@@ -59,28 +63,39 @@ _MATERIAL_DIFFERENCE = 0.1
 """The relative difference from which the latency on the actual paths is worth a note."""
 
 
-def build_options(
+class LatencyQuery(NamedTuple):
+    """The checked arguments of a question. Without a `request`, the result chooses what to estimate."""
+
+    request: Request | None
+    options: RequestOptions
+    chain_samples: int
+
+
+def build_query(
+    topology: Topology,
+    endpoints: Sequence[str],
+    request: str | None,
+    *,
     load: float | None,
     payload: Payload | None,
     timeout: Duration | None,
-    samples: int,
+    origin: str | None,
+    samples: int | None,
     seed: int,
-    origin: str = "",
-) -> RequestOptions:
-    """Check the arguments that say how to sample a request."""
-    samples, seed = arguments.check_sampling(samples, seed)
-    load_per_s = 0.0 if load is None else arguments.check_number("load", load)
-    payload_bytes = None if payload is None else _parse_payload(payload)
-    timeout_s = None if timeout is None else arguments.parse_duration("timeout", timeout)
-    return RequestOptions(
-        load=load_per_s,
-        payload_bytes=payload_bytes,
-        timeout_s=timeout_s,
-        samples=samples,
+) -> LatencyQuery:
+    """Check the arguments that name a request, or the two `endpoints` of a round trip, and say how to sample it."""
+    chosen = _resolve_request(topology, endpoints, request)
+    count, seed = arguments.check_sampling(DEFAULT_SAMPLES if samples is None else samples, seed)
+    options = RequestOptions(
+        origin=_resolve_origin(topology, origin, chosen),
+        load=0.0 if load is None else arguments.check_number("load", load),
+        payload_bytes=None if payload is None else _parse_payload(payload),
+        timeout_s=None if timeout is None else arguments.parse_duration("timeout", timeout),
+        samples=count,
         seed=seed,
         at_peak=load is None,
-        origin=origin,
     )
+    return LatencyQuery(chosen, options, LATENCY_SAMPLES if samples is None else count)
 
 
 def _parse_payload(payload: Payload) -> tuple[float, float]:
@@ -97,7 +112,7 @@ def _parse_payload(payload: Payload) -> tuple[float, float]:
     return request_bytes, response_bytes
 
 
-def resolve_request(topology: Topology, endpoints: Sequence[str], request: str | None) -> Request | None:
+def _resolve_request(topology: Topology, endpoints: Sequence[str], request: str | None) -> Request | None:
     """Return the round trip or the request that the arguments name, or None if they name neither."""
     if endpoints:
         if len(endpoints) != 2 or request:
@@ -115,7 +130,7 @@ def resolve_request(topology: Topology, endpoints: Sequence[str], request: str |
     return name
 
 
-def resolve_origin(topology: Topology, origin: str | None, request: Request | None) -> str:
+def _resolve_origin(topology: Topology, origin: str | None, request: Request | None) -> str:
     """Return the name of the users, place or machine that sends a request; empty for the usual callers."""
     if origin is None:
         return ""
@@ -155,7 +170,7 @@ def format_latency(seconds: float) -> str:
 
 
 def _list_general_notes(topology: Topology, options: RequestOptions) -> list[str]:
-    scope = compute_scope(topology)
+    scope = resolve(topology).coverage
     notes: list[str] = [
         *as_warnings([*scope.notes, *scope.not_ready_notes()]),
         *as_warnings(describe_assumed_fields(topology, "Latency", "latency")),
@@ -183,25 +198,31 @@ def _describe_request_blockers(topology: Topology, requests: Sequence[Request]) 
     return describe_blockers(topology, services)
 
 
-def _name_origin(options: RequestOptions) -> str:
-    return f" from {options.origin}" if options.origin else ""
-
-
 def _qualify_title(topology: Topology, title: str) -> str:
-    return f"{title} (for the imported part only)" if compute_scope(topology).missing else title
+    return f"{title} (for the imported part only)" if resolve(topology).coverage.missing else title
+
+
+class _Question(NamedTuple):
+    request: Request
+    origin: str = ""
+
+    def __str__(self) -> str:
+        name = self.request if isinstance(self.request, str) else " to ".join(self.request)
+        return f"{name} from {self.origin}" if self.origin else name
 
 
 class Latencies(Result):
     """Latency percentiles of a round trip or of requests, in the steady state. Returned by `Cluster.latency`.
 
-    `endpoints` holds the two ends of a round trip. If it is empty, `request` (None for every built-in kind) is
-    estimated. `observed` is the live state, if any. `relayed` lets peers forward traffic that has no direct path, which
-    KubeSpan does not do.
+    Without a request in the `query`, it estimates each chain and every built-in kind. `observed` is the live state, if
+    any. `relayed` lets peers forward traffic that has no direct path, which KubeSpan does not do.
 
     Attributes
     ----------
     requests
         The `Latency` of each request, in seconds.
+    questions
+        The request that each of them answers.
     down
         The failed components, including NotReady nodes and those observed to be down.
     """
@@ -209,25 +230,17 @@ class Latencies(Result):
     def __init__(
         self,
         topology: Topology,
-        endpoints: Sequence[str],
-        request: str | None,
-        load: float | None,
-        fail: Names,
+        query: LatencyQuery,
+        fail: Names = (),
         *,
-        samples: int,
-        seed: int,
         relayed: bool = False,
-        payload: Payload | None = None,
-        timeout: Duration | None = None,
         observed: InitialClusterState | None = None,
         leaders: Mapping[str, str] | None = None,
-        origin: str | None = None,
     ) -> None:
+        topology = resolve(topology).topology
         failed_names = resolve_failure_targets(topology, () if fail is None else fail)
-        chosen_request = resolve_request(topology, endpoints, request)
-        origin = resolve_origin(topology, origin, chosen_request)
-        self._options = build_options(load, payload, timeout, samples=samples, seed=seed, origin=origin)
-        self._request = chosen_request
+        self._options = query.options
+        self._chain_samples = query.chain_samples
         self._topology = topology
         self._observed = observed
         steady_state = SteadyState(topology, failed_names, observed)
@@ -237,23 +250,41 @@ class Latencies(Result):
         leaders = {**(observed.leaders if observed else {}), **self._chosen_leaders}
         self._state = SettledState(topology, self.down, steady_state.stopped, leaders, relayed=relayed)
         self._has_failures = bool(self.down or steady_state.stopped)
-        if chosen_request is not None:
-            self.requests: tuple[Latency, ...] = (self._estimate(chosen_request),)
-            return
-        latencies = []
-        with NotebookProgressBar("Estimating latency") as bar:
-            for done, kind in enumerate(REQUESTS):
-                bar.update(done, len(REQUESTS), kind)
-                with suppress(NoSuchRequest):
-                    latencies.append(self._estimate(kind))
-        self.requests = tuple(latencies)
+        if query.request is not None:
+            question = _Question(query.request, query.options.origin)
+            self._latencies = {question: self._estimate(*question)}
+        else:
+            self._latencies = self._estimate_all()
+        self.requests = tuple(self._latencies.values())
+        self.questions = tuple(question.request for question in self._latencies)
 
-    def _estimate(self, request: Request) -> Latency:
+    def _estimate_all(self) -> dict[_Question, Latency]:
+        """Estimate each chain for all its users and for each group of them, and then the built-in requests."""
+        questions = []
+        for service in list_modelled_services(self._topology):
+            groups = [origin.name for origin in list_origins(self._topology, service)]
+            questions.append(_Question(service.main.name))
+            questions += [_Question(service.main.name, group) for group in groups if len(groups) > 1]
+        questions += map(_Question, REQUESTS)
+        latencies = {}
+        with NotebookProgressBar("Estimating latency") as bar:
+            for done, question in enumerate(questions):
+                bar.update(done, len(questions), str(question))
+                with suppress(NoSuchRequest):
+                    latencies[question] = replace(self._estimate(*question), request=str(question))
+        return latencies
+
+    def _is_chain(self, request: Request) -> bool:
+        return isinstance(request, str) and bool(find_modelled_service(self._topology, request))
+
+    def _estimate(self, request: Request, origin: str) -> Latency:
         """Estimate one request. A failure never lowers the estimate; a note says so if the paths left are faster."""
-        latency = trace_request(request, self._state, self._options).summarize()
+        samples = self._chain_samples if self._is_chain(request) else self._options.samples
+        options = replace(self._options, origin=origin, samples=samples)
+        latency = trace_request(request, self._state, options).summarize()
         if not self._has_failures or latency.failing == 1:
             return latency
-        actual = trace_request(request, self._state, replace(self._options, actual_paths=True)).summarize()
+        actual = trace_request(request, self._state, replace(options, actual_paths=True)).summarize()
         pairs = ((actual.p50, latency.p50), (actual.p99, latency.p99))
         if all(real.value >= (1 - _MATERIAL_DIFFERENCE) * reported.value for real, reported in pairs):
             return latency
@@ -264,27 +295,38 @@ class Latencies(Result):
         return replace(latency, notes=(note, *latency.notes))
 
     def _describe_caveat(self) -> str:
-        requests = [latency.request for latency in self.requests]
-        return _describe_request_blockers(self._topology, [self._request] if self._request else requests)
+        return _describe_request_blockers(self._topology, self.questions)
 
     @property
     def _answer(self) -> str:
         if not self.requests:
             return "The spec has no service whose requests are modelled"
-        failing = sorted((r for r in self.requests if r.failing), key=lambda latency: -latency.failing)
-        if failing:
-            shares = (
-                f"{latency.request}{_name_origin(self._options)} ({format_failed_share(latency.failing)})"
-                for latency in failing
-            )
-            return _qualify_title(self._topology, f"Requests fail: {format_name_list(shares)}")
-        slowest = max(self.requests, key=lambda latency: latency.p99.value)
-        p99 = format_latency(slowest.p99.value)
-        subject = slowest.request + _name_origin(self._options)
-        title = f"Latency of {subject}: {format_latency(slowest.p50.value)} at the median, {p99} at p99"
-        if len(self.requests) > 1:
-            title = f"No request fails. The slowest is {slowest.request}, which takes {p99} at p99"
-        return _qualify_title(self._topology, title)
+        chains = [question for question in self._latencies if self._is_chain(question.request)]
+        others = [question for question in self._latencies if question not in chains]
+        sentences = [self._describe(chains or others)]
+        failing = self._list_failing(question for question in others if question.request != "chain-rpc")
+        if chains and failing:
+            sentences.append(f"Other requests fail: {failing}")
+        return _qualify_title(self._topology, ". ".join(sentences))
+
+    def _describe(self, questions: Sequence[_Question]) -> str:
+        """Name the requests that fail, or else the slowest."""
+        if failing := self._list_failing(questions):
+            return f"Requests fail: {failing}"
+        slowest = max(questions, key=lambda question: self._latencies[question].p99.value)
+        latency = self._latencies[slowest]
+        times = f"{format_latency(latency.p50.value)} at the median, and {format_latency(latency.p99.value)} at p99"
+        if len(questions) == 1:
+            return f"Latency of {slowest}: {times}"
+        return f"The slowest requests are those to {slowest}, which take {times}"
+
+    def _list_failing(self, questions: Iterable[_Question]) -> str:
+        """List the worst share of each request that fails noticeably."""
+        worst: dict[Request, str] = {}
+        for question in sorted(questions, key=lambda question: -self._latencies[question].failing):
+            if (share := self._latencies[question].failing) >= DEGRADED_SHARE:
+                worst.setdefault(question.request, f"{question} ({format_failed_share(share)})")
+        return format_name_list(worst.values())
 
     @property
     def notes(self) -> Sequence[str]:
@@ -333,7 +375,7 @@ class Latencies(Result):
         """Return ``p50_ms``, ``p95_ms``, ``p99_ms`` and ``failed_fraction`` by request.
 
         The percentiles cover all requests. A failed request counts as infinitely slow, so ``p99_ms`` is infinite if
-        1 % fail.
+        1 % fail. A chain with several groups of users also has a row for each, such as ``solana from europe``.
         """
         rows = []
         for latency in self.requests:
@@ -355,6 +397,11 @@ class Latencies(Result):
         return build_text_frame(
             ["request", "p50", "p95", "p99", "failed", "slowest hop", "max requests/s"], rows
         )
+
+    def _fold_rows(self, frame: pd.DataFrame) -> Sequence[str]:
+        """Fold the mix of all chains, unless it is what was asked for."""
+        is_list = len(self.questions) > 1
+        return ["total" if is_list and request == "chain-rpc" else SHOWN for request in self.questions]
 
     def hops(self) -> pd.DataFrame:
         """Return the mean time of each hop among the requests that succeed, in milliseconds."""
@@ -389,8 +436,7 @@ class ScenarioLatency(Result):
         self,
         topology: Topology,
         scenario: Scenario,
-        request: Request | None,
-        options: RequestOptions,
+        query: LatencyQuery,
         *,
         replicates: int,
         fail: Names = (),
@@ -398,15 +444,16 @@ class ScenarioLatency(Result):
         progress: Callable[[int, int], None] | None = None,
     ) -> None:
         from meshlab.api.live.initial_state import InitialClusterState
-        from meshlab.planning.latency.over_time import trace_scenario
+        from meshlab.simulate.latency.over_time import trace_scenario
 
+        topology = resolve(topology).topology
         initial = observed or InitialClusterState()
         failed_names = resolve_failure_targets(topology, () if fail is None else fail)
         initial = replace(initial, down=tuple(dict.fromkeys((*initial.down, *failed_names))))
         self.scenario = initial.apply_to(scenario)
         self._topology = topology
-        self._request = request or "api-write"
-        self._options = options
+        self._request = query.request or "api-write"
+        self._options = options = query.options
         self._observed_notes = initial.notes
         self._replicates = arguments.check_integer("replicates", replicates, 1, options.samples)
         with NotebookProgressBar("Simulating latency") as bar:
@@ -430,7 +477,7 @@ class ScenarioLatency(Result):
         if peak := max(period.failing for period in history.periods):
             outage = units.humanize_duration(history.failed_s)
             failures = f"up to {format_failed_share(peak)} fail, equal to an outage of {outage}"
-        title = f"{history.request}{_name_origin(self._options)} through {self.scenario.name}: {failures}"
+        title = f"{_Question(self._request, self._options.origin)} through {self.scenario.name}: {failures}"
         if p99s:
             p99_range = " to ".join(dict.fromkeys(map(format_latency, (min(p99s), max(p99s)))))
             has_failing_period = len(p99s) < len(history.periods)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.api.analysis import availability_tables as tables
 from meshlab.api.analysis.availability import Availability
-from meshlab.api.analysis.downtime_causes import describe_main_cause
+from meshlab.api.analysis.downtime_causes import describe_main_cause, label_service
 from meshlab.api.promise_text import (
     SMALLEST_SHOWN,
     describe_causes,
@@ -21,14 +21,12 @@ from meshlab.api.promise_text import (
     get_miss_probability,
     get_promise,
     list_leading_services,
-    list_overloaded_chains,
     list_promise_notes,
-    warn_of_overload,
 )
 from meshlab.api.result import build_frame, build_text_frame
-from meshlab.availability.exact.promise import MONTH_S
-from meshlab.availability.trees.client_faults import find_main_cause
 from meshlab.model import Topology
+from meshlab.simulate.availability.exact.promise import MONTH_S
+from meshlab.simulate.availability.trees.client_faults import find_main_cause
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -61,24 +59,22 @@ class MonthlyAvailability(Availability):
 
         return sorted(self.services, key=rank)
 
-    @property
-    def _answer(self) -> str:
-        return warn_of_overload(list_overloaded_chains(self._topology, self.services)) + super()._answer
-
     def _describe_worst(self) -> str:
         name = self.rank_services()[0]
         worst = self.services[name]
         objective = format_objective(self.objective)
         if not (promise := get_promise(worst)):
-            return f"Whether {name} meets {objective} is unknown: the spec has no failure rates for it"
-        title = f"{self._label(name)} misses {objective} in {format_miss(worst)} of months"
+            return (
+                f"whether {name} meets {objective} is unknown, because the spec has no failure rates for it"
+            )
+        title = f"{label_service(self._topology, name)} misses {objective} in {format_miss(worst)} of months"
         if len(peers := list_leading_services(self._topology, self.services)) > 1:
             title += f", and no other {'service' if len(peers) == len(self.services) else 'chain'} more often"
         if worst.unavailability == 1:
-            title += ". It is down even with no failures"
+            title += "; it is down even with no failures"
         elif promise.causes and promise.causes[0].miss_probability >= SMALLEST_SHOWN:
             events, _ = find_main_cause((cause.events, cause.miss_probability) for cause in promise.causes)
-            title += f". {describe_main_cause(self._topology, events)}"
+            title += f"; {describe_main_cause(self._topology, events)}"
         return title
 
     @property

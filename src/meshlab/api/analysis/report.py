@@ -12,15 +12,16 @@ from meshlab.api import arguments
 from meshlab.api.comparison import DesignComparison, compare
 from meshlab.api.orders import build_ledger_frame
 from meshlab.api.result import Result, Table, build_frame, fits_repr
+from meshlab.base.environment.manual import resolve_references
+from meshlab.base.messages.warning_note import WarningNote
+from meshlab.base.reporting.html import keep_dates_whole, render
+from meshlab.capacity.explore import Exploration
+from meshlab.capacity.progress import Progress
+from meshlab.capacity.report import Signature, capacity_plan, compute_answers, document, formatting
+from meshlab.capacity.report.chapters import actions
+from meshlab.capacity.report.chapters.tables import TextTable
+from meshlab.capacity.report.text import format_risks
 from meshlab.model import InputError, Topology
-from meshlab.model.environment.manual import resolve_references
-from meshlab.model.messages.warning_note import WarningNote
-from meshlab.planning.explore import Exploration
-from meshlab.planning.progress import Progress
-from meshlab.planning.report import Signature, capacity_plan, compute_answers, document, formatting
-from meshlab.planning.report.chapters import actions
-from meshlab.planning.report.text import format_risks
-from meshlab.reporting.html import keep_dates_whole, render
 from meshlab.views.links import Links
 from meshlab.views.plots.plan_files import WrittenPlan, check_output, write_plans
 from meshlab.views.progress_bar import NotebookProgressBar
@@ -64,9 +65,14 @@ class CapacityReport(Result):
         spec_name: str = "",
         signature: Signature | None = None,
         progress: Progress | None = None,
+        overwrite: bool = False,
     ) -> None:
         samples, seed = arguments.check_sampling(samples, seed)
         self._topology = topology
+        self._against = dict(against)
+        self._compare = partial(
+            compare, horizon=f"{horizon}s", growth=growth, load=load, on=day, samples=samples, seed=seed
+        )
         self.files = tuple(arguments.check_path("file", file) for file in files)
         for path in self.files:
             try:
@@ -86,7 +92,6 @@ class CapacityReport(Result):
                 seed=seed,
                 day=day,
                 budget=arguments.check_budget(budget),
-                changed=against,
                 progress=progress,
             )
             if self.files:
@@ -95,7 +100,9 @@ class CapacityReport(Result):
                     self.files,
                     design=spec_name,
                     exploration=exploration,
+                    comparison=self._tabulate_comparison(),
                     signed=signature,
+                    overwrite=overwrite,
                     progress=progress,
                 )
                 self._report = self.pages[0].report
@@ -104,10 +111,6 @@ class CapacityReport(Result):
         self.sizing = results.sizing
         self.schedule = results.schedule
         self.group_promises = results.promises
-        self._compare = partial(
-            compare, horizon=f"{horizon}s", growth=growth, load=load, on=day, samples=samples, seed=seed
-        )
-        self._against = dict(against)
 
     @cached_property
     def comparison(self) -> DesignComparison | None:
@@ -117,6 +120,12 @@ class CapacityReport(Result):
         label = "today" if "today" not in self._against else f"{self._topology.name} (this report)"
         return self._compare({label: self._topology, **self._against})
 
+    def _tabulate_comparison(self) -> TextTable | None:
+        if self.comparison is None:
+            return None
+        frame = self.comparison._split_rows().shown.reset_index()
+        return TextTable(self.comparison.title, tuple(frame.columns), list(frame.itertuples(index=False)))
+
     @property
     def title(self) -> str:
         return " ".join(map(document.to_plain_text, self._report.summary.headline))
@@ -124,11 +133,10 @@ class CapacityReport(Result):
     @property
     def notes(self) -> Sequence[str]:
         summary = self._report.summary
-        warnings = self.schedule.warnings if self.schedule else []
         notes = []
         for line in (*summary.money, *summary.details):
             note = document.to_plain_text(line)
-            notes.append(WarningNote(note) if note.removesuffix(".") in warnings else note)
+            notes.append(WarningNote(note) if note.removesuffix(".") in self.schedule.warnings else note)
         if assumed_count := sum(len(component.gaps) for component in self._topology):
             notes.append(f"Values assumed rather than specified: {assumed_count}. See cluster.gaps.")
         return tuple(notes)
@@ -154,7 +162,8 @@ class CapacityReport(Result):
         """Return what each group of `users` can be promised for each chain, without halts of its network.
 
         ``monthly_uptime`` is missed in at most one of 20 months; NaN if no usual objective is that safe.
-        ``p99_after_loss_ms`` is for the worst single failure that leaves the chain available.
+        ``p99_after_loss_ms`` is for the worst loss that the chain must survive, which is that of a machine unless it
+        has a `survives`. It is infinite if that loss stops the chain, or fails 1 % of the requests.
         """
         rows = (promise.to_dict().values() for promise in self.group_promises)
         numbers = ("monthly_uptime", "failed_request_fraction", "p99_ms", "p99_after_loss_ms")
@@ -166,14 +175,14 @@ class CapacityReport(Result):
         tables = (block for block in section.blocks if isinstance(block, document.Table))
         rows = ([document.to_plain_text(cell) for cell in row] for table in tables for row in table.rows)
         frame = build_frame(rows, {"priority": int, "action": str, "reason": str, "monthly_cost": str})
-        if fix := self.sizing and self.sizing.fix:  # this table is read without the schedule
+        if fix := self.sizing.fix:  # this table is read without the schedule
             frame = frame.replace({"action": {actions.PLACE_ORDERS: formatting.capitalise(fix.description)}})
         return Table(actions.TITLE if len(frame) else "No change is recommended", frame)
 
     def __repr__(self) -> str:
         summary = self._report.summary
         lines = [
-            *map(document.to_plain_text, summary.headline),
+            *map(document.to_plain_text, (*summary.headline, *summary.context)),
             *self._split_notes()[0],
             *format_risks(summary),
         ]

@@ -25,9 +25,9 @@ from meshlab.api.result import (
     render_fold,
     render_table,
 )
+from meshlab.base.messages.sanitize import format_count
 from meshlab.model import Topology
-from meshlab.model.assumptions.scope import compute_scope
-from meshlab.model.messages.sanitize import format_count
+from meshlab.model.resolved_design import resolve
 from meshlab.review import Finding, review
 from meshlab.review.fixes import AppliedFixes, apply_fixes
 from meshlab.review.summary import summarise_findings
@@ -75,7 +75,7 @@ class Review(Result):
             self._leading_note_count = len(self.upgrade_path.steps)  # The steps appear above the table.
         else:
             self.findings = _rank(review(topology))
-        self.coverage = compute_scope(topology)
+        self.coverage = resolve(topology).coverage
         self._min_notes_in_repr = len(self.notes)
         self._subject = f"Upgrade to {upgrade}" if upgrade else f"Review of {topology.name}"
 

@@ -9,8 +9,9 @@ The base class `Result` displays the title, the table of `_display_frame` and th
 from __future__ import annotations
 
 import json
+import math
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import date
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -25,25 +26,30 @@ from meshlab.api.result import (
     format_name_list,
     mark_scope_notes,
 )
-from meshlab.model import InputError, Topology
-from meshlab.model.assumptions.scope import compute_scope
-from meshlab.model.messages.sanitize import format_count
-from meshlab.model.messages.warning_note import WarningNote
-from meshlab.planning.capacity.checks import ClusterDemand
-from meshlab.planning.capacity.dated_demand import scales_by_replicas
-from meshlab.planning.capacity.spare_replicas import (
+from meshlab.base.folders import add_files
+from meshlab.base.messages.sanitize import format_count
+from meshlab.base.messages.warning_note import WarningNote
+from meshlab.capacity.cost.line import GIB
+from meshlab.capacity.forecast.checks import ClusterDemand
+from meshlab.capacity.forecast.dated_demand import scales_by_replicas
+from meshlab.capacity.forecast.spare_replicas import (
     count_spare_replicas,
     has_single_node_claim,
     place_chain_replicas,
 )
-from meshlab.planning.capacity.unknown_storage import describe_unknown_storage
-from meshlab.planning.cost.line import GIB
-from meshlab.planning.inputs import describe_unused_inputs
-from meshlab.planning.progress import Progress
-from meshlab.planning.purchasing.patches import explain_missing_patch
-from meshlab.planning.purchasing.requests import MEMORY_MARGIN, RequestAdvice, build_patch
-from meshlab.planning.purchasing.savings import find_replica_maxima, find_savings
-from meshlab.planning.usage.trend import MIN_DAYS
+from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
+from meshlab.capacity.inputs import describe_unused_inputs
+from meshlab.capacity.progress import Progress
+from meshlab.capacity.purchasing.patches import explain_missing_patch
+from meshlab.capacity.purchasing.requests import MEMORY_MARGIN, RequestAdvice, build_patch
+from meshlab.capacity.purchasing.savings import find_replica_maxima, find_savings
+from meshlab.capacity.usage.trend import MIN_DAYS
+from meshlab.model import InputError, Topology
+from meshlab.model.resolved_design import ResolvedDesign, resolve
+from meshlab.simulate.verdict.headlines import describe_finding
+from meshlab.simulate.verdict.rates import find_max_rate
+from meshlab.simulate.verdict.row import Status
+from meshlab.simulate.verdict.table import get_loss_table
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -125,23 +131,20 @@ class Rightsizing(Table):
         """Return a strategic merge patch for each Deployment, StatefulSet and DaemonSet whose requests change."""
         return list(filter(None, map(build_patch, self._changed)))
 
-    def export(self, folder: str | Path) -> list[Path]:
-        """Write each of the `patches` to a file in `folder`, for Kustomize or ``kubectl patch --patch-file``."""
+    def export(self, folder: str | Path, *, overwrite: bool = False) -> list[Path]:
+        """Write each of the `patches` to a file in `folder`, for Kustomize or ``kubectl patch --patch-file``.
+
+        A file that you wrote or edited is refused. With `overwrite`, it is replaced and gets a backup.
+        """
         import yaml
 
-        folder = arguments.check_path("folder", folder)
-        paths = []
-        try:
-            folder.mkdir(parents=True, exist_ok=True)
-            for patch in self.patches():
-                stem = "_".join(
-                    (patch["metadata"]["namespace"], patch["kind"].lower(), patch["metadata"]["name"])
-                )
-                paths.append(folder / (re.sub(r"[^\w.-]", "-", stem) + ".yaml"))
-                paths[-1].write_text(yaml.safe_dump(patch, sort_keys=False), encoding="utf-8")
-        except OSError as error:
-            raise InputError.single(folder, f"cannot be written: {error.strerror}") from None
-        return paths
+        files = {}
+        for patch in self.patches():
+            stem = "_".join(
+                (patch["metadata"]["namespace"], patch["kind"].lower(), patch["metadata"]["name"])
+            )
+            files[re.sub(r"[^\w.-]", "-", stem) + ".yaml"] = yaml.safe_dump(patch, sort_keys=False)
+        return add_files(arguments.check_path("folder", folder), files, overwrite=overwrite)
 
     def to_dict(self) -> dict[str, Any]:
         """Return the JSON document of ``meshlab rightsize``."""
@@ -254,6 +257,24 @@ def _describe_least_room(rooms: Mapping[str, _Room], tied: Sequence[str], is_upp
     return title
 
 
+def _describe_spare_requests(design: ResolvedDesign, names: Collection[str]) -> list[str]:
+    """Say how many more requests each of the named chains can take with N+1, those with the least room first."""
+    table = get_loss_table(design)
+    sentences: list[tuple[float, str]] = []
+    for finding in table.judge_all():
+        if not any(name in names for name in design.topology.platform.list_service_members(finding.service)):
+            continue
+        if finding.status is Status.FAILS:
+            sentences.append((-math.inf, f"No N+1 capacity today: {describe_finding(finding)}"))
+        elif finding.holds and (max_rate := find_max_rate(design, finding.service)):
+            rate = finding.rows[0].chain.rate
+            spare = max(max_rate - rate, 0.0)
+            room = f"{spare:,.0f} more requests per second than its peak of {rate:,.0f}"
+            text = f"{describe_finding(finding)} with up to {room}"
+            sentences.append((spare / max_rate, text))
+    return [text for _, text in sorted(sentences)]
+
+
 class ReplicaHeadroom(Table):
     """How many more replicas of each workload fit, in all and with N+1 capacity. Returned by `Cluster.headroom`."""
 
@@ -289,15 +310,22 @@ class ReplicaHeadroom(Table):
                     )
                     placements += _describe_placement(name, accepted, rejected)
                 rooms[name] = room
-        scope = compute_scope(topology)
+        scope = resolve(topology).coverage
         tied = [name for name in names if has_single_node_claim(topology.workload(name))]
+        answers = _describe_spare_requests(
+            demand.resolved, names or [workload.name for workload in topology.workloads]
+        )
         if known := {name: room for name, room in rooms.items() if room}:
-            title = _describe_least_room(known, tied, is_upper_bound=bool(scope.missing))
+            answers.append(_describe_least_room(known, tied, is_upper_bound=bool(scope.missing)))
         elif names:
-            title = "The headroom is unknown: the spec lacks the sizes of the nodes"
-        else:
-            title = "No workload in the spec scales by replicas. Name a workload, or add `applications` to the spec"
+            answers.append("The headroom is unknown: the spec lacks the sizes of the nodes")
+        elif not answers:
+            answers.append(
+                "No workload in the spec scales by replicas. Name a workload, or add `applications` to the spec"
+            )
+        title, *other_answers = answers
         notes = [
+            *as_warnings(f"{answer}." for answer in other_answers),
             *as_warnings(placements),
             "N+1 capacity means that the pods still fit after the loss of any one node, host or zone.",
             "Each count assumes that no other workload grows. Quotas are not checked.",

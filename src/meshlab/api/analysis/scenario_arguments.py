@@ -13,9 +13,12 @@ from meshlab.api import arguments
 from meshlab.api.analysis.failures import resolve_failure_targets
 from meshlab.api.arguments import Duration, Names
 from meshlab.api.result import format_name_list
-from meshlab.model import InputError, Topology, units
-from meshlab.simulate import Fault, Scenario
+from meshlab.base import units
+from meshlab.model import InputError, Topology
+from meshlab.model.resolved_design import resolve
 from meshlab.simulate.scenario.bundled import load_scenario
+from meshlab.simulate.scenario.scenario import Fault, Scenario
+from meshlab.simulate.verdict.losses import list_proxies
 
 HOUR_S = 3600.0
 
@@ -30,7 +33,12 @@ def build_scenario(
     leaders: Mapping[str, str] | None = None,
 ) -> Scenario:
     """Build the scenario that the arguments of `Cluster.simulate` describe."""
+    topology = resolve(topology).topology
     names = resolve_failure_targets(topology, () if fail is None else fail)
+    if proxies := [name for name in names if name in list_proxies(topology)]:
+        raise InputError.single(
+            "simulate", f"the failure of {proxies[0]} is not simulated", "use fail() for it"
+        )
     has_scenario, has_failures = scenario is not None, bool(names)
     if has_scenario == has_failures:
         raise InputError.single("simulate", "pass either a scenario or fail=", "see cluster.scenarios()")

@@ -12,20 +12,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from dataclasses import astuple, fields
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
-from meshlab.api.analysis.failures import INCOMPLETE_IMPORT_OUTCOME
-from meshlab.api.analysis.missed_forks import describe_with_upgrade
-from meshlab.api.analysis.simulation_tables import (
-    build_outlook_frame,
-    format_bound,
-    tabulate_blocks,
-    tabulate_means,
-)
+from meshlab.api.analysis.simulation_headline import SimulationHeadline
 from meshlab.api.result import (
     NotApplicable,
     Result,
@@ -33,45 +26,40 @@ from meshlab.api.result import (
     build_frame,
     build_text_frame,
     finish_plot,
-    format_name_list,
+    format_seconds,
     mark_warnings,
-    render_frame,
 )
-from meshlab.api.result import format_seconds as format_seconds
+from meshlab.base.messages.sanitize import format_count, join_truncated
 from meshlab.model import InputError, Topology, UnknownComponent
-from meshlab.model.assumptions.scope import compute_scope
-from meshlab.model.dependencies.edges import (
-    describe_unknown_dependencies,
-    has_inferred_needs,
-    without_inferred_needs,
-)
-from meshlab.model.dependencies.operator_access import ACCESS_LOST, describe_lost_access
-from meshlab.model.health.forks import assume_upgraded, find_missed_forks
-from meshlab.model.messages.sanitize import format_count
-from meshlab.parameters import Parameters
-from meshlab.parameters.overrides import load_parameters
-from meshlab.planning.latency.chains.course import RequestCourse, RequestRow, follow_requests, round_requests
-from meshlab.planning.latency.chains.model import describe_unknown_requests
-from meshlab.planning.latency.hops import replace_infinities
-from meshlab.review.blockers import describe_blockers
-from meshlab.simulate import Prediction, Scenario, simulate
+from meshlab.model.dependencies.edges import has_inferred_needs, without_inferred_needs
+from meshlab.model.resolved_design import resolve
+from meshlab.review.blockers import describe_blockers, describe_fork_outages
 from meshlab.simulate.layers.faults import measure_halts
 from meshlab.simulate.layers.objectives import measure_common_outage
+from meshlab.simulate.parameters import Parameters
+from meshlab.simulate.parameters.overrides import load_parameters
+from meshlab.simulate.paths.hops import replace_infinities
+from meshlab.simulate.requests.course import (
+    RequestCourse,
+    RequestRow,
+    apply_requests,
+    follow_requests,
+    list_failing,
+    round_requests,
+)
+from meshlab.simulate.requests.model import ChainRequests, describe_unknown_requests
 from meshlab.simulate.run.maintenance_outlook import (
     BlockOutlook,
     Interruption,
     MaintenanceOutlook,
     NodeOutlook,
 )
+from meshlab.simulate.run.prediction import Prediction
+from meshlab.simulate.run.run import simulate
 from meshlab.simulate.scenario.bundled import bundled_scenarios
+from meshlab.simulate.scenario.scenario import Scenario
 from meshlab.views.progress_bar import NotebookProgressBar
-from meshlab.views.shortlist import (
-    fold_services,
-    get_simulated_impact,
-    is_affected,
-    list_service_rows,
-    put_chains_first,
-)
+from meshlab.views.shortlist import fold_services, get_simulated_impact, is_affected, put_chains_first
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -84,16 +72,6 @@ if TYPE_CHECKING:
 _UPGRADED_REPLICATES = 100
 _CONTROL_REPLICATES = 20
 """The runs that show whether an outage remains without the inferred dependencies."""
-_SAME_AS_DOWNTIME = 1.05
-"""Failed requests need no explanation of their own up to this multiple of what the downtime fails."""
-_MAX_RECOVERIES = 2
-"""The headline says of this many chains whether they recover."""
-
-
-def _format_failed(course: RequestCourse) -> str:
-    """Return the failed requests of the median run, which are a lower bound if it ends before they do."""
-    is_lower_bound = math.isinf(course.median_recovered_s)
-    return f"at least {course.describe_failed()}" if is_lower_bound else course.describe_failed()
 
 
 class Simulation(Result):
@@ -121,11 +99,15 @@ class Simulation(Result):
         scheduler: str = "",
         progress: Callable[[int, int], None] | None = None,
     ) -> None:
+        design = resolve(topology)
         parameters = load_parameters(parameters, topology)
+        if observed is None:  # A live cluster runs what it runs.
+            topology = design.topology
         self._topology = topology
         self._observed = observed
         self._parameters = parameters
-        self.coverage = compute_scope(topology)
+        self._missed_forks = resolve(topology).missed_forks
+        self.coverage = design.coverage
         self.scenario = self._apply_observed_state(scenario)
         with NotebookProgressBar("Simulating") as bar:
             self._simulated = simulate(
@@ -141,13 +123,8 @@ class Simulation(Result):
 
     @cached_property
     def prediction(self) -> Prediction:
-        """The timeline of every replicate. A chain's downtime includes any time without a Ready replica."""
-        courses = self._courses_by_workload
-        services = {
-            name: courses[name].add_unready_time(outlook) if name in courses else outlook
-            for name, outlook in self._simulated.services.items()
-        }
-        return replace(self._simulated, services=services)
+        """The timeline of every replicate. A chain is down or degraded by the share of its requests that fails."""
+        return apply_requests(self._simulated, self._courses.values())
 
     def _apply_observed_state(self, scenario: Scenario) -> Scenario:
         return self._observed.apply_to(scenario) if self._observed else scenario
@@ -169,81 +146,44 @@ class Simulation(Result):
         """Whether the scenario leaves alone the chains that have missed a fork."""
         if self._upgraded is None:
             return False
-        missed = find_missed_forks(self._topology)
-        outlooks = (outlook for name, outlook in self._upgraded.prediction.services.items() if name in missed)
+        services = self._upgraded._simulated.services
+        outlooks = (outlook for name, outlook in services.items() if name in self._missed_forks)
         return not any(outlook.mean or outlook.degraded_p50 for outlook in outlooks)
 
     @cached_property
     def _upgraded(self) -> Simulation | None:
         """The same scenario with upgraded clients; None if no client has missed a fork."""
-        if not find_missed_forks(self._topology):
+        if not self._missed_forks:
             return None
         replicates = min(self.prediction.replicates, _UPGRADED_REPLICATES)
-        fixed = assume_upgraded(self._topology)
+        fixed = resolve(self._topology).upgraded.topology
         seed = self.prediction.seed
         observed = None  # The scenario already includes the observed state.
         return Simulation(fixed, self.scenario, observed, replicates, seed, self._parameters, workers=1)
 
     @property
     def _answer(self) -> str:
-        return self._describe_answer(is_above_table=False)
+        name = self.scenario.name
+        if self._upgraded is None:
+            return f"{name}: {self._headline.describe()}"
+        upgraded = self._upgraded._headline.describe()
+        if self._is_fork_unrelated:
+            return (
+                f"{name}, apart from a missed fork: {upgraded}. {describe_fork_outages(self._missed_forks)}"
+            )
+        return f"{name}: {self._headline.describe()}. With upgraded clients: {upgraded}"
 
     @property
-    def _heading(self) -> str:
-        return ". ".join(filter(None, (self._caveat, self._describe_answer(is_above_table=True))))
-
-    def _describe_answer(self, is_above_table: bool) -> str:
-        outcome = self._describe_outcome(is_above_table)
-        if self._upgraded is None:
-            return f"{self.scenario.name}: {outcome}"
-        return describe_with_upgrade(
+    def _headline(self) -> SimulationHeadline:
+        return SimulationHeadline(
             self._topology,
-            self.scenario.name,
-            outcome=outcome,
-            upgraded_outcome=self._upgraded._describe_outcome(is_above_table),
-            is_unrelated=self._is_fork_unrelated,
+            self.prediction,
+            courses=self._courses,
+            halts=measure_halts(self._topology, self.scenario),
+            unknown_loads=[chain.name for chain in self._list_affected_chains() if not chain.load.is_known],
+            uncertain=self.uncertain,
+            worker_outage=self.worker_outage,
         )
-
-    def _describe_halts(self) -> str:
-        halts = measure_halts(self._topology, self.scenario)
-        phrases = (
-            f"the {service.role} network itself is halted for {format_seconds(halts[service.main.name])}"
-            for service in self._topology.platform.chain_services
-            if service.main.name in halts
-        )
-        return "; ".join(dict.fromkeys(phrases))
-
-    def _describe_outcome(self, is_above_table: bool) -> str:
-        """Describe downtime, failed requests and recovery. Above the table, leave out what its rows repeat."""
-        services = self.prediction.services
-        outcome = "; ".join(filter(None, (self.worker_outage, self._describe_downtime())))
-        if self.coverage.missing:
-            subject = f"{outcome}; the rest" if outcome else "the downtime"
-            outcome = f"{subject} is {INCOMPLETE_IMPORT_OUTCOME}"
-        runs = format_count(self.prediction.replicates, "run")
-        if any(outlook.mean for outlook in services.values()):
-            runs = f"at least 95 % of {runs}"
-        if not outcome:
-            outcome = f"no downtime in {runs}" if services else "no services"
-        if halts := self._describe_halts():
-            outcome = f"{halts}. Apart from that: {outcome}"
-        if unknown := describe_unknown_dependencies(self._topology):
-            outcome += f"; {unknown}"
-        # The failed requests are the answer beside a proxy, and where the downtime does not explain them.
-        is_answer = self._has_proxy or any(map(self._fails_while_up, self._list_failing_chains()))
-        is_secondary = self._has_request_rates and self._describe_downtime() and not is_answer
-        failed_requests = "" if is_above_table and is_secondary else self._describe_failed_requests()
-        sentences = [outcome, failed_requests, self._describe_recovery()]
-        degraded_names = [
-            name for name, outlook in services.items() if outlook.degraded_p50 and not outlook.p95
-        ]
-        if maintenance := self.prediction.maintenance:
-            sentences.append(f"The maintenance {maintenance.verdict}")
-        elif degraded_names and not is_above_table:
-            sentences.append(
-                f"Up but degraded: {format_name_list(list_service_rows(self._topology, degraded_names), 3)}"
-            )
-        return ". ".join(filter(None, sentences))
 
     @cached_property
     def _courses(self) -> dict[str, RequestCourse]:
@@ -255,70 +195,39 @@ class Simulation(Result):
             name: course for course in self._courses.values() for name in course.chain.service.workload_names
         }
 
-    @property
-    def _has_request_rates(self) -> bool:
-        return any(course.chain.rate for course in self._courses.values())
-
-    @property
-    def _has_proxy(self) -> bool:
-        return any(course.chain.callers.proxy for course in self._courses.values())
-
-    def _list_failing_chains(self) -> list[RequestCourse]:
-        """Return the chains that fail requests in the median run, worst first."""
-        failing = (course for course in self._courses.values() if course.fails_requests)
-        return sorted(failing, key=lambda course: -course.median_failed_s)
-
-    def _list_saved_chains(self) -> list[RequestCourse]:
-        """Return the chains that fail no request in the median run, but would without their proxy."""
+    def _list_affected_chains(self) -> list[ChainRequests]:
+        """Return the chains that fail requests, or serve with fewer replicas for some time."""
         return [
-            course
-            for course in self._courses.values()
-            if not course.fails_requests and course.without_proxy and course.without_proxy.fails_requests
+            course.chain
+            for name, course in self._courses.items()
+            if course.fails_requests or self._simulated.services[name].degraded_p50
         ]
-
-    def _describe_recovery(self) -> str:
-        """Say whether the chains recover by themselves, and when. Those that do not, or do so last, come first."""
-        affected = [c for c in self._courses.values() if c.median_recovered_s or not c.recovers]
-        affected.sort(key=lambda course: (course.recovers, -course.median_recovered_s))
-        return "; ".join(f"{c.chain.name} {c.describe_recovery()}" for c in affected[:_MAX_RECOVERIES])
-
-    def _fails_while_up(self, course: RequestCourse) -> bool:
-        return course.median_failed_s > _SAME_AS_DOWNTIME * self.prediction.services[course.chain.name].p95
-
-    def _describe_failed_requests(self) -> str:
-        """Name the failed requests, unless the downtime already says all that is known of them."""
-        phrases = [
-            f"{_format_failed(course)} to {course.chain.name}{course.describe_without_proxy()}"
-            for course in self._list_failing_chains() + self._list_saved_chains()
-            if course.chain.rate or course.without_proxy or self._fails_while_up(course)
-        ]
-        if phrases:
-            return f"Failed requests: {format_name_list(phrases, 3)}"
-        is_spared = self._courses and self.worker_outage and not self._list_failing_chains()
-        return "The chains keep serving, and no request to them fails" if is_spared else ""
 
     def _list_request_notes(self) -> tuple[list[str], list[str]]:
-        """Return why requests fail while their Service is up, and what the figures on requests assume."""
-        failing = self._list_failing_chains()
+        """Return why requests fail while enough replicas run, and what the figures on requests assume."""
+        failing = list_failing(self._courses.values())
         causes = [
             f"Most failed requests to {course.chain.name}: {course.find_main_cause()}."
             for course in failing
-            if self._fails_while_up(course)
+            if course.exceeds_downtime(self._simulated)
         ]
         overloaded = [course.chain for course in failing if course.has_backlog()]
         causes += dict.fromkeys(note for chain in overloaded for note in chain.describe_assumed_overload())
-        affected = [
-            course.chain
-            for name, course in self._courses.items()
-            if course in failing or self.prediction.services[name].degraded_p50
-        ]
+        for name, course in self._courses.items():
+            direct = course.without_proxy
+            if direct and direct.fails_requests:
+                ending = ", and no recovery." if course.recovers and not direct.recovers else "."
+                causes.append(
+                    f"Failed requests to {name} without its proxy: {direct.describe_failed()}{ending}"
+                )
+        affected = self._list_affected_chains()
         assumptions = [*describe_unknown_requests(affected), *(n for c in affected for n in c.list_notes())]
         return causes, list(dict.fromkeys(assumptions))
 
     @cached_property
     def uncertain(self) -> tuple[str, ...]:
         """The services whose outage rests only on inferred dependencies, which they may be able to do without."""
-        affected = [name for name, outlook in self.prediction.services.items() if outlook.p95]
+        affected = [name for name, outlook in self._simulated.services.items() if outlook.p95]
         if not has_inferred_needs(self._topology, affected):
             return ()
         control = simulate(
@@ -330,30 +239,12 @@ class Simulation(Result):
         )
         return tuple(name for name in affected if not control.services[name].mean)
 
-    def _describe_downtime(self) -> str:
-        """Name the chain, or else the service, that is down longest, and then the others. Empty if none is at p95."""
-        outages = {name: outlook for name, outlook in self.prediction.services.items() if outlook.p95}
-        if not outages:
-            return ""
-        longest_first = sorted(outages, key=lambda name: (name in self.uncertain, -outages[name].p95))
-        name, *others = list_service_rows(self._topology, longest_first)
-        worst = outages[name]
-        bound = "at least" if worst.truncated else "up to"
-        verb = "may be" if name in self.uncertain else "is"
-        phrases = [f"{name} {verb} down for {bound} {format_seconds(worst.p95)} (p95)"]
-        if certain := [other for other in others if other not in self.uncertain]:
-            phrases.append(f"also down: {format_name_list(certain, 3)}")
-        if uncertain := [other for other in others if other in self.uncertain]:
-            phrases.append(f"{format_name_list(uncertain, 3)} may be down")
-        if describe_lost_access(self._topology, outages):
-            phrases.append(ACCESS_LOST)
-        return "; ".join(phrases)
-
     @property
     def notes(self) -> Sequence[str]:
         prediction = self.prediction
-        horizon = format_seconds(prediction.horizon)
-        method = f"{format_count(prediction.replicates, 'replicate')} of {horizon}, seed {prediction.seed}."
+        runs = f"{format_count(prediction.replicates, 'replicate')} of {format_seconds(prediction.horizon)}"
+        faults = join_truncated(map(str, self.scenario.faults), 2) or "no fault"
+        method = f"{runs}, seed {prediction.seed}: {faults}."
         causes, assumptions = self._list_request_notes()
         observed = self._observed.notes if self._observed else ()
         incomplete = prediction.maintenance.notes if prediction.maintenance else ()
@@ -363,12 +254,14 @@ class Simulation(Result):
     def to_frame(self) -> pd.DataFrame:
         """Return downtime and time degraded in seconds, by service.
 
+        A chain is down while at least 95 % of its requests fail, and degraded while at least 1 % do.
         ``recovered`` is False if any replicate ended during an outage; the downtime is then a lower bound.
         For a chain, ``failed_requests_p50`` counts the failed requests of the median run, and is NaN if the request
         rate is unknown. ``failed_p50_s`` is the length of a total outage that fails as many, at the peak rate.
         ``recovers`` says whether its requests succeed again before the horizon in every run, which an overload can
         prevent while every pod is up. ``recovered_at_p50_s`` is the median time from which they do: 0 if they never
         failed, and infinite if they still do. A proxy adds ``failed_requests_saved_by_proxy``.
+        If requests fail even without a failure, ``added_failed_requests_p50`` counts only those of the scenario.
         A scenario with a halt adds ``network_halt_s``, which is no part of the downtime. A client that lacks a past
         fork adds ``upgraded_downtime_p50_s``.
         """
@@ -400,6 +293,9 @@ class Simulation(Result):
         )
         if saved := {name: c.median_saved_requests for name, c in courses.items() if c.without_proxy}:
             frame["failed_requests_saved_by_proxy"] = [saved.get(name, math.nan) for name in frame.index]
+        if any(course.usual_share for course in courses.values()):
+            added = {name: course.median_added_requests for name, course in courses.items()}
+            frame["added_failed_requests_p50"] = frame.index.map(added)
         if halts := measure_halts(self._topology, self.scenario):
             frame["network_halt_s"] = [halts.get(name, 0.0) for name in frame.index]
         if self._upgraded:
@@ -438,19 +334,14 @@ class Simulation(Result):
             return NotApplicable("The cluster has no chain, so there are no requests to plot")
         if service is not None and service not in courses:
             raise UnknownComponent(service, courses, "chain")
-        by_default = self._list_failing_chains() or list(self._courses.values())
+        by_default = list_failing(self._courses.values()) or list(self._courses.values())
         shown = [courses[service]] if service else by_default
         rows = {course.chain.name: list(course.iter_rows()) for course in shown[:MAX_CHAINS]}
-        outcome = ". ".join(filter(None, (self._describe_failed_requests(), self._describe_recovery())))
-        title = f"{self.scenario.name}, median run. {outcome or self._describe_requests_briefly()}"
+        title = f"{self.scenario.name}, median run: {'; '.join(self._headline.iter_chain_clauses())}"
         return finish_plot(plot_request_load(rows, title, ax), ax, self.title)
 
-    def _describe_requests_briefly(self) -> str:
-        failing = [course.chain.name for course in self._list_failing_chains()]
-        return f"Requests to {format_name_list(failing)} fail" if failing else "No request fails"
-
     def _fold_rows(self, frame: pd.DataFrame) -> Sequence[str]:
-        affected = {course.chain.name for course in self._list_failing_chains()}
+        affected = {course.chain.name for course in list_failing(self._courses.values())}
         affected.update(measure_halts(self._topology, self.scenario))
         affected.update(name for name, outlook in self.prediction.services.items() if is_affected(outlook))
         return fold_services(self._topology, frame.index, affected, "other service")
@@ -465,15 +356,17 @@ class Simulation(Result):
             rows.append(
                 [
                     name,
-                    format_bound(outlook.p50, outlook.truncated),
-                    format_bound(outlook.p95, outlook.truncated),
-                    format_bound(outlook.degraded_p50, bool(outlook.still_degraded)),
+                    _format_bound(outlook.p50, outlook.truncated),
+                    _format_bound(outlook.p95, outlook.truncated),
+                    _format_bound(outlook.degraded_p50, bool(outlook.still_degraded)),
                 ]
             )
-        shown = build_text_frame(["service", "down (median)", "down (p95)", "up but degraded"], rows)
+        shown = build_text_frame(["service", "down (median)", "down (p95)", "degraded (median)"], rows)
         frame = self.to_frame()
-        if self._has_request_rates:
+        if any(course.chain.rate for course in self._courses.values()):
             shown["failed requests (median)"] = frame["failed_requests_p50"].map(round_requests)
+        if "added_failed_requests_p50" in frame:
+            shown["added by the scenario"] = frame["added_failed_requests_p50"].map(round_requests)
         if "network_halt_s" in frame:
             shown["network_halt_s"] = frame["network_halt_s"]
         if self._upgraded:
@@ -484,11 +377,12 @@ class Simulation(Result):
         return shown
 
     def _detail_frames(self) -> dict[str, pd.DataFrame]:
-        frames = {"means": tabulate_means(self.prediction)}
+        frames = {"means": self.to_frame()[["downtime_mean_s", "downtime_p05_s", "recovered"]]}
         if self.prediction.maintenance:
             outages = self.interruptions()[["share", "outages_p50", "longest_p50_s", "recovered"]]
             frames["interruptions"] = outages.rename(columns={"share": "share of runs"})
-            frames["waits"] = tabulate_blocks(self.prediction.maintenance)
+            waits = ["workload", "reason", "detail", "share", "since_p50_s", "blocked_p50_s", "outcome"]
+            frames["waits"] = self.blocks()[waits].rename(columns={"share": "share of runs"})
             frames["nodes"] = self.nodes()[["outcome", "start_p50_s", "drain_p50_s", "end_p50_s"]]
         return frames
 
@@ -503,7 +397,7 @@ class Simulation(Result):
         >>> list(meshlab.reference().simulate("drain-worker", replicates=3).interruptions().index)
         ['solana']
         """
-        return build_outlook_frame(Interruption, self._get_maintenance().interruptions)
+        return _build_outlook_frame(Interruption, self._get_maintenance().interruptions)
 
     def blocks(self) -> pd.DataFrame:
         """Return where a drain or rolling operation waits, worst first: node, workload, budget, since when, how long.
@@ -516,25 +410,17 @@ class Simulation(Result):
         >>> meshlab.reference().simulate("rolling-upgrade", replicates=3).blocks()["workload"].iloc[0]
         'vault-server'
         """
-        return build_outlook_frame(BlockOutlook, self._get_maintenance().blocks)
+        return _build_outlook_frame(BlockOutlook, self._get_maintenance().blocks)
 
     def nodes(self) -> pd.DataFrame:
         """Return each node of a drain or rolling operation, in order, with its outcome, times and drain duration."""
-        return build_outlook_frame(NodeOutlook, self._get_maintenance().nodes)
+        return _build_outlook_frame(NodeOutlook, self._get_maintenance().nodes)
 
     def _get_maintenance(self) -> MaintenanceOutlook:
         if self.prediction.maintenance is None:
             message = f"the scenario {self.scenario.name!r} has no drain or rolling operation"
             raise InputError.single("simulate", message, "try cluster.simulate('rolling-upgrade')")
         return self.prediction.maintenance
-
-    def _repr_html_(self) -> str:
-        html = super()._repr_html_()
-        if self.prediction.maintenance and self.prediction.maintenance.blocks:
-            html += "<p><strong>Where it blocks</strong></p>" + render_frame(
-                tabulate_blocks(self.prediction.maintenance), "blocks"
-            )
-        return html
 
     def intervals(self) -> pd.DataFrame:
         """Return every state interval: ``replicate``, ``component``, ``state``, ``start_s``, ``end_s``, ``cause``."""
@@ -586,3 +472,15 @@ class Simulation(Result):
                 scenario if scenario is self.scenario else self._apply_observed_state(scenario)
             ),
         )
+
+
+def _build_outlook_frame(row_type: type[Any], outlooks: Sequence[Any]) -> pd.DataFrame:
+    """Return a frame with one column for each field of a dataclass, indexed by the first."""
+    column_types = {"float": float, "float | None": float, "bool": bool}
+    columns = {field.name: column_types.get(str(field.type), str) for field in fields(row_type)}
+    return build_frame(map(astuple, outlooks), columns)
+
+
+def _format_bound(seconds: float, is_lower_bound: bool) -> str:
+    """Format a duration, with ≥ if the simulation ended before it did."""
+    return f"≥{format_seconds(seconds)}" if is_lower_bound else format_seconds(seconds)

@@ -8,7 +8,7 @@ from html import escape
 
 import yaml
 
-from meshlab.model.masking.text import mask_text
+from meshlab.base.masking.text import mask_text
 
 _PRIVATE_KEYS = ("patches", "args", "consensus-args", "initial-data")
 _STYLE = "max-height:240px;overflow:auto;white-space:pre-wrap;word-break:normal;font:12px/1.3 monospace"

@@ -9,11 +9,11 @@ from typing import Any
 
 from meshlab.api import edits
 from meshlab.api.design import Design
+from meshlab.base.units import humanize_bandwidth, humanize_size
 from meshlab.model import Component, Link, Machine, Topology
 from meshlab.model.components import Site, Uplink, Workload, is_specified
 from meshlab.model.constraints import Volume
 from meshlab.model.spec.writing.write import dump_value
-from meshlab.model.units import humanize_bandwidth, humanize_size
 
 PLACE_KEY = "place"
 _DISK_PREFIX = "disk:"

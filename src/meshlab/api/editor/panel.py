@@ -4,9 +4,9 @@ The editor keeps a history of revisions for Undo. A revision is an edited design
 topology (added workers, inter-site delay). The diagram follows a revision at once. Two background threads compute the
 slow results: first the comparison with the original, and then the purchase schedule.
 
-From the base class `WhatIfPanel` come `change` (the values of all sliders), `quick` (the caching evaluator of the
-edited design), `_baseline` (that of the original) and `_container` (None until the widgets exist). It calls `_build` to
-create the widgets, `_set_change` when a slider moves, and `_show_results` to refresh the results.
+From the base class `WhatIfPanel` come `change` (the values of all sliders), `answer` (the edited design, whose figures
+are lazy), `base` (the original) and `_container` (None until the widgets exist). It calls `_build` to create the
+widgets, `_set_change` when a slider moves, and `_show_results` to refresh the results.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from typing import NamedTuple
 import ipywidgets as widgets
 
 from meshlab.api import arguments
-from meshlab.api.comparison import DesignComparison, EvaluatedDesign
+from meshlab.api.comparison import DesignComparison
 from meshlab.api.design import Design
 from meshlab.api.editor.additions import add_component
 from meshlab.api.editor.difference import render_difference
@@ -32,16 +32,16 @@ from meshlab.api.editor.purchases import render_purchases
 from meshlab.api.project.input_files import describe_stranded_rows
 from meshlab.api.project.spec_file import CompletedSave, PendingSave, get_own_file, prepare_save
 from meshlab.api.result import MAX_REPR_LENGTH, render_fold, shorten
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.reporting.html import render_message
+from meshlab.capacity.chains import summarize_chains
+from meshlab.capacity.evaluated_design import EvaluatedDesign
+from meshlab.capacity.usage.limits import find_component
+from meshlab.capacity.whatif.change import Change, apply_change
 from meshlab.model import InputError, MeshlabError, State
 from meshlab.model.components import is_specified
 from meshlab.model.imported_chains import list_chains
 from meshlab.model.inputs import SpecFile
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.planning.chains import summarize_chains
-from meshlab.planning.reference_date import today
-from meshlab.planning.usage.limits import find_component
-from meshlab.planning.whatif import Change, WhatIfEvaluator, WhatIfResult, apply_change
-from meshlab.reporting.html import render_message
 from meshlab.views.links import render_link
 from meshlab.views.panels.components.background import LatestRequestWorker
 from meshlab.views.panels.components.panel import STALE_CSS_CLASS, render_collapsed, synchronized
@@ -65,15 +65,6 @@ class _Revision[DesignT: Design]:
     sliders: Change = _UNCHANGED
 
 
-@dataclass(frozen=True)
-class _Request:
-    """The inputs of the slow results."""
-
-    evaluator: WhatIfEvaluator
-    change: Change
-    horizon: float
-
-
 class _Results(NamedTuple):
     """The HTML of each slow result."""
 
@@ -83,9 +74,9 @@ class _Results(NamedTuple):
 
 
 class _Purchases(NamedTuple):
-    """The HTML of the purchase schedule, with the request that it answers."""
+    """The HTML of the purchase schedule, with the design that it is for."""
 
-    request: _Request
+    design: EvaluatedDesign
     markup: str
 
 
@@ -150,10 +141,10 @@ class DesignEditor[DesignT: Design](WhatIfPanel):
         # The editor's last save to each file, by the loaded spec that the saved design came from.
         self._saves: dict[SpecFile | None, dict[Path, SpecFile]] = {}
         self._unconfirmed_file: Path | None = None  # the file that the next press of Confirm replaces
-        self._worker: LatestRequestWorker[_Request, _Results] = LatestRequestWorker(
+        self._worker: LatestRequestWorker[EvaluatedDesign, _Results] = LatestRequestWorker(
             self._render_results, self._display_results, self._lock, self._display_error
         )
-        self._purchase_worker: LatestRequestWorker[_Request, _Purchases] = LatestRequestWorker(
+        self._purchase_worker: LatestRequestWorker[EvaluatedDesign, _Purchases] = LatestRequestWorker(
             _plan_purchases, self._display_purchases, self._lock, self._display_purchase_error
         )
 
@@ -201,8 +192,7 @@ class DesignEditor[DesignT: Design](WhatIfPanel):
 
     def compare(self) -> DesignComparison:
         """Return the original and the edited design side by side, at the sliders' growth, load and horizon."""
-        request = self._make_request()
-        return self._compare(request, request.evaluator(request.change, request.horizon))
+        return self._compare(self.answer)
 
     def verdicts(self) -> list[tuple[str, State, str]]:
         """Return (service, state, quorum margin or pod counts) for the edited design with the clicked failures."""
@@ -239,17 +229,12 @@ class DesignEditor[DesignT: Design](WhatIfPanel):
         self._apply_revision()
 
     def _load_revision(self) -> None:
-        """After an edit or Undo, set the sliders and the evaluator to the last revision, and show it."""
+        """After an edit or Undo, set the sliders and the topology to the last revision, and show it."""
         revision = self._history[-1]
         self.change = replace(
             self.change, distance=revision.sliders.distance, workers=revision.sliders.workers
         )
-        if revision.design.topology is not self.topology:
-            self.topology = revision.design.topology
-            if revision.design is self.original:
-                self.quick = self._baseline
-            else:
-                self.quick = WhatIfEvaluator(self.topology, seed=self.quick.seed)
+        self.topology = revision.design.topology
         self._apply_revision()
         self._refresh()
 
@@ -266,41 +251,30 @@ class DesignEditor[DesignT: Design](WhatIfPanel):
             self._show_message("")
             self._ask_to_confirm(None)
 
-    @synchronized
-    def _make_request(self) -> _Request:
-        return _Request(self.quick, self.change, self.horizon)
-
-    def _compare(self, request: _Request, answer: WhatIfResult) -> DesignComparison:
-        same_demand = Change(growth=request.change.growth, load=request.change.load)
-        original = self._baseline(same_demand, request.horizon)
-        return DesignComparison(
-            [
-                EvaluatedDesign("original", self._baseline.topology, original),
-                EvaluatedDesign("edited", request.evaluator.design(request.change.design), answer),
-            ]
-        )
+    def _compare(self, edited: EvaluatedDesign) -> DesignComparison:
+        original = EvaluatedDesign(self.base.resolved, edited.conditions, "original")
+        return DesignComparison([original, replace(edited, label="edited")])
 
     def _show_results(self) -> None:
         for output in (self._chains, self._comparison, self._results, self._purchases):
             output.add_class(STALE_CSS_CLASS)
-        self._worker.submit(self._make_request())
+        self._worker.submit(self.answer)
 
-    def _render_chains(self, request: _Request) -> str:
-        design, original = request.evaluator.design(request.change.design), self._baseline.topology
-        chains = summarize_chains(design, today(), request.change.growth)
+    def _render_chains(self, edited: EvaluatedDesign) -> str:
+        design, day, growth = edited.resolved.spec, edited.resolved.day, edited.conditions.growth
+        chains = summarize_chains(design, day, growth)
         original_chains = chains
-        if chains and design != original:
-            original_chains = summarize_chains(original, today(), request.change.growth)
+        if chains and design != self._original:
+            original_chains = summarize_chains(self._original, day, growth)
         return render_chains(chains, original_chains)
 
-    def _render_results(self, request: _Request) -> _Results:
-        answer = request.evaluator(request.change, request.horizon)
-        comparison = self._compare(request, answer)
+    def _render_results(self, edited: EvaluatedDesign) -> _Results:
+        comparison = self._compare(edited)
         notes = render_collapsed(f"Notes on the comparison ({len(comparison.notes)})", comparison.notes)
         return _Results(
-            chains=self._render_chains(request),
+            chains=self._render_chains(edited),
             comparison=comparison.render_columns() + notes,
-            what_if=render_result(answer, self.base),
+            what_if=render_result(edited, self.base),
         )
 
     def _display_results(self, results: _Results) -> None:
@@ -308,17 +282,17 @@ class DesignEditor[DesignT: Design](WhatIfPanel):
             output.value = markup
             output.remove_class(STALE_CSS_CLASS)
         # Planning the purchases is slower, so it starts only now and does not delay the comparison.
-        self._purchase_worker.submit(self._make_request())
+        self._purchase_worker.submit(self.answer)
 
     def _display_purchases(self, purchases: _Purchases) -> None:
-        is_current = purchases.request == self._make_request()
+        is_current = purchases.design == self.answer
         if is_current:
             self._purchases.value = purchases.markup
             self._purchases.remove_class(STALE_CSS_CLASS)
 
     def _display_purchase_error(self, error: Exception) -> None:
         message = render_message(f"✖ The purchases could not be planned: {error}")
-        self._display_purchases(_Purchases(self._make_request(), render_status(message, is_error=True)))
+        self._display_purchases(_Purchases(self.answer, render_status(message, is_error=True)))
 
     def _display_error(self, error: Exception) -> None:
         message = render_message(f"✖ The designs could not be compared: {error}")
@@ -328,7 +302,7 @@ class DesignEditor[DesignT: Design](WhatIfPanel):
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook: the chains, any edits' comparison, and the diagram."""
-        chains = self._render_chains(self._make_request())
+        chains = self._render_chains(self.answer)
         if len(self._history) == 1:
             return self.failures.html() + (render_fold("The chains", chains) if chains else "")
         changes = f"<p>Changes: {escape(self.describe_changes())}</p>"
@@ -537,9 +511,9 @@ def _describe_stale_price(component: object, values: Mapping[str, str]) -> str:
     return ""
 
 
-def _plan_purchases(request: _Request) -> _Purchases:
-    design = request.evaluator.design(request.change.design)
-    return _Purchases(request, render_purchases(design, request.horizon, request.change.growth))
+def _plan_purchases(design: EvaluatedDesign) -> _Purchases:
+    markup = render_purchases(design.resolved.spec, design.conditions.horizon_s, design.conditions.growth)
+    return _Purchases(design, markup)
 
 
 def _check_cluster(cluster: object) -> None:

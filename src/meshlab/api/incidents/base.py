@@ -24,8 +24,9 @@ from meshlab.incident import record
 from meshlab.incident.edits.applying import apply_edits
 from meshlab.incident.edits.editing import EpisodeEditor
 from meshlab.incident.edits.model import Edits, EpisodeEdits
+from meshlab.incident.edits.storage import EditsRead
 from meshlab.incident.loading import open_incident
-from meshlab.incident.pipeline import get_applied_zones
+from meshlab.incident.record import get_applied_zones
 from meshlab.incident.report.from_logs.summary import (
     selected,
 )
@@ -53,6 +54,7 @@ class AnalysedIncident(Corrections, Result):
         self._folder = stored.folder
         self._seed = seed
         self._edits = edits
+        self._edits_read = EditsRead()  # shared with all copies
         self._temporary_dir = scratch
         self._source_note = ""  # which evidence was read, if the user named none
         self._parent: AnalysedIncident | None = None
@@ -130,6 +132,7 @@ class AnalysedIncident(Corrections, Result):
             stored, summary = open_incident([self._folder], folder, file_zones=zones)
             incident = type(self)(stored, summary, folder, self._seed, self._edits)
             incident._source_note = self._source_note
+            incident._edits_read = self._edits_read
             weakref.finalize(incident, cleanup.pop_all().close)
         return incident
 
@@ -174,6 +177,7 @@ class AnalysedIncident(Corrections, Result):
     def _copy(self, summary: Mapping[str, Any], edits: Edits) -> Self:
         incident = type(self)(self._stored_incident, summary, self._temporary_dir, self._seed, edits)
         incident._source_note = self._source_note
+        incident._edits_read = self._edits_read
         incident._parent = self  # The temporary folder is deleted with the first incident.
         return incident
 

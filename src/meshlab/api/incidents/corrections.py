@@ -33,11 +33,11 @@ from meshlab.incident.edits.statement import (
     parse_period,
     read_statement,
 )
+from meshlab.incident.edits.storage import EditsRead
 from meshlab.incident.episodes.scope import seconds
 from meshlab.incident.loading import save_incident
 from meshlab.incident.report.timeline import IncidentTimeline
 from meshlab.incident.store.chats import select_notes
-from meshlab.incident.store.notes import read_notes
 from meshlab.model import InputError
 
 EvidenceArgument = str | Iterable[str] | pd.DataFrame
@@ -48,6 +48,7 @@ class Corrections(ABC):
 
     _folder: Path
     _edits: Edits
+    _edits_read: EditsRead
 
     @property
     @abstractmethod
@@ -155,7 +156,8 @@ class Corrections(ABC):
         """Return a copy whose timeline has the entries of a Markdown or text file, such as a list or a copied chat.
 
         Unless the file names a zone, its times are in that of the stated period, or else in UTC. Notes are never
-        evidence of a fault. Of a chat export, only the messages within an hour of the period are added.
+        evidence of a fault. Of a chat export, which can be a folder or an archive, only the messages within an hour
+        of the period are added.
 
         Raises
         ------
@@ -166,11 +168,11 @@ class Corrections(ABC):
         near = get_midpoint(editor.current)
         utc_offset = near.isoformat()[-len("+00:00") :] if near else ""
         zone = editor.current.timezone or utc_offset
-        file = Path(path).expanduser()
-        notes = read_notes(file, near=near.timestamp() if near else None, zone=zone)
-        if near:
-            start, end = editor.current.start, editor.current.end
-            notes = select_notes(file, notes, (seconds(start), seconds(end or start)))
+        start, end = editor.current.start, editor.current.end
+        period = (seconds(start), seconds(end or start)) if near else None
+        notes = select_notes(
+            Path(path).expanduser(), period, near=near.timestamp() if near else None, zone=zone
+        )
         return self._with_edits(editor.add_events((_format_time(note.time), note.text) for note in notes))
 
     def with_statement(self, path: PathArgument) -> Self:
@@ -183,6 +185,7 @@ class Corrections(ABC):
         InputError
             The file is invalid. The error names the line.
         """
+        self._edits_read.add_files(Path(path).expanduser())
         statement = read_statement(Path(path).expanduser())
         incident = self._with_file_zones(statement.file_zones)
         return incident._with_edits(merge_statement(self._edits, statement))
@@ -369,19 +372,20 @@ class Corrections(ABC):
         """Return a copy with the automatic diagnosis of every episode."""
         return self._with_edits(())
 
-    def save(self, folder: PathArgument) -> Path:
+    def save(self, folder: PathArgument, *, overwrite: bool = False) -> Path:
         """Save the masked evidence and the edits as an incident folder, and return its path.
 
         `load_incident` and the command line then apply the edits, even after the logs are imported again. If the
-        folder already holds this incident, only ``edits.json`` and ``statement.yaml`` are replaced.
+        folder already holds this incident, only ``edits.json`` and ``statement.yaml`` are replaced. If they have
+        edits that this incident has not read, that needs `overwrite`, which keeps a backup.
 
         Raises
         ------
         InputError
-            The folder holds other files, or cannot be written.
+            The folder holds other files or unread edits, or cannot be written.
         """
         path = Path(folder).expanduser()
-        save_incident(self._folder, path, self._edits)
+        save_incident(self._folder, path, self._edits, self._edits_read, overwrite=overwrite)
         return path
 
 

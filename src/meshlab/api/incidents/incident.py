@@ -22,11 +22,12 @@ from meshlab.api.incidents.inputs import (
 )
 from meshlab.api.incidents.logs import CauseEvidence
 from meshlab.api.incidents.notes import describe_caveats, describe_coverage
-from meshlab.api.incidents.outputs import check_output_file, write_output_file
+from meshlab.api.incidents.outputs import check_output_file, link_path, write_output_file
 from meshlab.api.result import Table, finish_plot
+from meshlab.base.folders import write_document
 from meshlab.incident.episodes.selection import select
-from meshlab.incident.pipeline import get_requested_period
 from meshlab.incident.rank.scenario import NO_DESIGN, has_topology
+from meshlab.incident.record import get_requested_period
 from meshlab.incident.report.formatting import percent
 from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.summary import (
@@ -50,7 +51,7 @@ if TYPE_CHECKING:
     from meshlab.api.incidents.designs import Counterfactuals
     from meshlab.api.incidents.replay import IncidentReplay
     from meshlab.api.incidents.statement import IncidentStatement
-    from meshlab.simulate import Scenario
+    from meshlab.simulate.scenario.scenario import Scenario
     from meshlab.views.panels.components.panel import Panel
     from meshlab.views.panels.incident import IncidentPanel
 
@@ -352,7 +353,7 @@ class Incident(AnalysedIncident):
         from meshlab.api.incidents.replay import IncidentReplay
         from meshlab.incident.rank.scenario import FindingScenario
         from meshlab.incident.report.episode.replay import NotSimulated, simulate_setup
-        from meshlab.simulate import Scenario
+        from meshlab.simulate.scenario.scenario import Scenario
 
         if isinstance(simulation := self._simulation, NotSimulated):
             if self._is_ranked_by_simulation:
@@ -482,7 +483,11 @@ class Incident(AnalysedIncident):
         return LinesPanel(self._folder)
 
     def report(
-        self, path: PathArgument, designs: Mapping[str, Topology | PathArgument] | None = None
+        self,
+        path: PathArgument,
+        designs: Mapping[str, Topology | PathArgument] | None = None,
+        *,
+        overwrite: bool = False,
     ) -> Path:
         """Write the two pages of the post-mortem and return their path, which a notebook shows with the pages.
 
@@ -494,6 +499,8 @@ class Incident(AnalysedIncident):
             Ends in ``.html`` (self-contained) or ``.md`` (with its figure as a PNG file). Missing folders are created.
         designs
             Designs of your own to replay and price as well; see `counterfactuals`.
+        overwrite
+            Replace files that you wrote or edited, and keep backups. Otherwise they are refused.
 
         Raises
         ------
@@ -513,10 +520,8 @@ class Incident(AnalysedIncident):
                 pictures = report_figures.render_overview(report)
                 is_temporary = self._folder.is_relative_to(self._temporary_dir)
                 files = report_figures.render_markdown_files(report, file, pictures, links=not is_temporary)
-            content = files[file]
-            for other in files.keys() - {file}:
-                write_output_file(other, files[other])
-            return write_output_file(file, content, preview=report_figures.render_preview(report, pictures))
+            write_document(files, overwrite=overwrite)
+            return link_path(file, preview=report_figures.render_preview(report, pictures))
 
     def export_replay(self, path: PathArgument) -> Path:
         """Write the replay widget as an ``.html`` page that needs no kernel, and return its path.
@@ -570,7 +575,7 @@ class Incident(AnalysedIncident):
         return "\n".join(filter(None, [self._source_note, super().__repr__()]))
 
     def _repr_html_(self) -> str:
-        from meshlab.reporting.html import render_message
+        from meshlab.base.reporting.html import render_message
         from meshlab.views.diagnosis import render_diagnosis
 
         source = f"<p>{render_message(self._source_note)}</p>" if self._source_note else ""

@@ -11,10 +11,10 @@ from glob import glob
 from pathlib import Path
 from typing import cast
 
+from meshlab.base.messages.suggestions import suggest_names
+from meshlab.base.parsing import suggest_path
+from meshlab.base.parsing.files import reject_content
 from meshlab.model import InputError
-from meshlab.model.messages.suggestions import suggest_names
-from meshlab.model.parsing import suggest_path
-from meshlab.model.parsing.files import reject_content
 from meshlab.model.spec import data_file
 
 PathArgument = str | os.PathLike[str]

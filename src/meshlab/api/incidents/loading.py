@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 import weakref
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -22,12 +22,12 @@ from meshlab.api.incidents.inputs import (
     resolve_source_paths,
 )
 from meshlab.api.incidents.project_evidence import find_project_evidence
-from meshlab.incident.edits.storage import load_edits
+from meshlab.importers.snapshot import Snapshot
+from meshlab.importers.snapshot.storage import save_snapshot
+from meshlab.incident.edits.storage import EditsRead, load_edits
 from meshlab.incident.graph.alerts import read_alert
 from meshlab.incident.loading import open_incident
 from meshlab.model import InputError, Topology
-from meshlab.model.snapshot import Snapshot
-from meshlab.model.snapshot.storage import save_snapshot
 from meshlab.model.spec import load
 from meshlab.views.progress_bar import NotebookProgressBar
 
@@ -91,8 +91,8 @@ def load_incident(
     rules
         A folder or YAML file with your own fault rules, or a list of them.
     store
-        A folder in which to keep the masked, parsed evidence; an incident already stored there is replaced.
-        The default is a temporary folder that is deleted with the result.
+        A folder in which to keep the masked, parsed evidence; an incident that is stored there gains the new
+        files. The default is a temporary folder that is deleted with the result.
     seed
         Random seed of the simulations.
     baseline
@@ -138,6 +138,7 @@ def load_incident(
             # Findings cite a file and a line, so the snapshot is stored like any other evidence.
             folder = inputs.enter_context(TemporaryDirectory(prefix="meshlab-"))
             paths = [save_snapshot(source, Path(folder) / "snapshot.zip")]
+        edits_read = _note_edits(paths, is_stored_elsewhere=store is not None)
         temporary_dir = Path(mkdtemp(prefix="meshlab-"))
         cleanup.callback(shutil.rmtree, temporary_dir, ignore_errors=True)
         try:
@@ -154,7 +155,21 @@ def load_incident(
                 for problem in error.problems
             ) from None
         assert stored_incident.folder is not None
+        if store is not None:
+            edits_read.add_folder(stored_incident.folder)
         incident = Incident(stored_incident, summary, temporary_dir, seed, load_edits(stored_incident.folder))
         incident._source_note = source_note
+        incident._edits_read = edits_read
         weakref.finalize(incident, cleanup.pop_all().close)
     return incident
+
+
+def _note_edits(paths: Sequence[Path], *, is_stored_elsewhere: bool) -> EditsRead:
+    """Return the files of edits among the inputs. A folder that is the only input is the incident's own."""
+    read = EditsRead()
+    for path in paths:
+        if len(paths) == 1 and not is_stored_elsewhere:
+            read.add_folder(path)
+        else:
+            read.add_files(path)
+    return read

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from meshlab.api.result import as_warnings, format_name_list
+from meshlab.base.messages.warning_note import WarningNote
 from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.rank.scenario import has_spec, has_topology
 from meshlab.incident.record import Incident
@@ -23,7 +24,6 @@ from meshlab.incident.report.from_logs.summary import (
 )
 from meshlab.incident.store.ingest import list_fruitless_files
 from meshlab.incident.store.topology import collect_assumptions
-from meshlab.model.messages.warning_note import WarningNote
 
 if TYPE_CHECKING:
     from meshlab.incident.post_mortem import PostMortem

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from meshlab.api.incidents.inputs import PathArgument
 from meshlab.api.result import render_fold
+from meshlab.base.folders import hold_folder, replace_file
 from meshlab.model import InputError
 from meshlab.views.links import render_link
 
@@ -32,13 +33,15 @@ def check_output_file(path: PathArgument, *suffixes: str) -> Path:
     return file
 
 
-def write_output_file(file: Path, content: str | bytes, preview: str = "") -> Path:
+def write_output_file(file: Path, content: str | bytes) -> Path:
     """Write a file, creating missing folders, and return a path that a notebook shows as a link."""
-    try:
-        file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_bytes(content.encode() if isinstance(content, str) else content)
-    except OSError as error:
-        raise InputError.single(file, f"cannot be written: {error.strerror}", "choose another path") from None
+    with hold_folder(file.parent):
+        replace_file(file, content)
+    return link_path(file)
+
+
+def link_path(file: Path, preview: str = "") -> Path:
+    """Return a path that a notebook shows as a link."""
     path = _LinkedPath(file)
     path.preview = preview
     return path

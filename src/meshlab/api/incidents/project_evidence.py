@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from meshlab.api.example_spec import add_example_inputs
 from meshlab.api.scaffold import EVIDENCE_FILE, SNAPSHOT_FILE
+from meshlab.base.parsing import read_text
 from meshlab.incident.record import HEADER_FILE
 from meshlab.model import InputError, Topology
-from meshlab.model.parsing import read_text
 from meshlab.model.spec import data_file
 from meshlab.model.spec.load import parse
 

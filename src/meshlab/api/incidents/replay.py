@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Literal
 from meshlab.api.incidents.frames import sort_chains_first
 from meshlab.api.incidents.inputs import TimeArgument
 from meshlab.api.result import SHOWN, Result, as_warnings, build_frame, finish_plot
+from meshlab.base.units import humanize_duration
 from meshlab.incident.edits.statement import parse_clock_time
 from meshlab.incident.impact.service import Impact
 from meshlab.incident.report.comparison import LABELS
 from meshlab.incident.report.episode.replay import NO_USERS_NOTE, CauseSimulation
 from meshlab.model import InputError, Topology
 from meshlab.model.topology import UnknownComponent
-from meshlab.model.units import humanize_duration
 
 if TYPE_CHECKING:
     import pandas as pd

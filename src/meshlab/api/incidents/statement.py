@@ -23,7 +23,7 @@ from meshlab.incident.rank.stated import locate_pods, state_fault
 from meshlab.incident.report.from_logs.replicas import list_outages
 from meshlab.model import MeshlabError, Topology
 from meshlab.model.chains.states import ReplicaState
-from meshlab.simulate import Fault
+from meshlab.simulate.scenario.scenario import Fault
 
 MIN_ROUNDED_PERIOD_S = 900
 """A proposed period of at least this length is extended to whole minutes."""

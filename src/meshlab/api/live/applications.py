@@ -11,9 +11,9 @@ from collections.abc import Iterable
 from meshlab.importers.configs.kubernetes.controllers import PodSet, pod_sets
 from meshlab.importers.configs.kubernetes.objects import Index
 from meshlab.importers.configs.normalize import normalize_name
+from meshlab.importers.snapshot import Snapshot
+from meshlab.importers.snapshot.health import replica_counts
 from meshlab.model import Topology, Workload
-from meshlab.model.snapshot import Snapshot
-from meshlab.model.snapshot.health import replica_counts
 
 CONTROLLER_KINDS = {"deployment": "Deployment", "statefulset": "StatefulSet", "daemonset": "DaemonSet"}
 """For each controller type, the Kubernetes kind of the object that holds the desired number of pods."""

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from meshlab.base.errors import InputError, MeshlabError
+from meshlab.base.parsing import read_text
 from meshlab.live.secret import Secret
-from meshlab.model.errors import InputError, MeshlabError
-from meshlab.model.parsing import read_text
 
 
 class BindError(MeshlabError, TypeError):

@@ -18,13 +18,13 @@ from meshlab.api.live.coverage import describe_coverage_gaps
 from meshlab.api.live.groups import assess_group
 from meshlab.api.live.inventory import APP_LABEL, Inventory
 from meshlab.api.live.readings import UNKNOWN, HealthReading, assess_machine, join_distinct
+from meshlab.base.parsing.coercion import as_number, as_string
 from meshlab.importers.configs.kubernetes.controllers import PodSet
+from meshlab.importers.snapshot import Record, Snapshot
+from meshlab.importers.snapshot.health import unix_time
 from meshlab.model import Topology
 from meshlab.model.components import Service, Workload
-from meshlab.model.parsing.coercion import as_number, as_string
 from meshlab.model.platform.profiles import UNKNOWN_STATEFUL
-from meshlab.model.snapshot import Record, Snapshot
-from meshlab.model.snapshot.health import unix_time
 
 TIMEOUT_S = 15.0
 STATUS_KINDS = (

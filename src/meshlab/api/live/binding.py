@@ -21,18 +21,18 @@ from meshlab.api.live.initial_state import InitialClusterState, observe, without
 from meshlab.api.live.inventory import Inventory
 from meshlab.api.live.machine import BoundMachine
 from meshlab.api.live.managed_state import read_chain_state, read_managed_state
+from meshlab.base.environment import extras
+from meshlab.base.messages.suggestions import suggest_names
+from meshlab.base.parsing.files import reject_content
 from meshlab.importers import from_snapshot
 from meshlab.importers.extend import with_workload_gaps
+from meshlab.importers.snapshot import Snapshot
+from meshlab.importers.snapshot.kinds import IMPORT_KINDS, KUBERNETES_KINDS
 from meshlab.live.clients import SYSTEMS, Clients
 from meshlab.live.state_location import StateLocation
 from meshlab.live.target import NoTarget, Target, state_root
-from meshlab.live.target_lookup import target_for
+from meshlab.live.target_lookup import target_for, with_spec_region
 from meshlab.model import LiveError, MeshlabError, Topology
-from meshlab.model.environment import extras
-from meshlab.model.messages.suggestions import suggest_names
-from meshlab.model.parsing.files import reject_content
-from meshlab.model.snapshot import Snapshot
-from meshlab.model.snapshot.kinds import IMPORT_KINDS, KUBERNETES_KINDS
 from meshlab.provision.plan.builder import Mode
 from meshlab.provision.run.handover import try_download_state
 from meshlab.provision.state.shared.sync import require_own_directory
@@ -281,7 +281,7 @@ def _resolve_target(topology: Topology, target: object, directory: Path | None) 
         if topology.orchestrator is not None and not is_specified(topology.orchestrator, "endpoint"):
             resolved_target = replace(resolved_target, omni_endpoint="")
     elif isinstance(target, Target):
-        resolved_target = target
+        resolved_target = with_spec_region(target, topology)
     elif not isinstance(target, (str, os.PathLike)):
         expected = "'embedded', 'live', a Target or a target file (pass clients by keyword, such as aws=)"
         raise arguments.wrong_type_error("target", target, expected)

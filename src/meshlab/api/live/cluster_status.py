@@ -23,12 +23,12 @@ from meshlab.api.live.status import Status
 from meshlab.api.live.status_warnings import format_omni_warning, format_warnings
 from meshlab.api.live.unbuilt import mark_unbuilt
 from meshlab.api.result import SHOWN, as_warnings, build_text_frame
+from meshlab.base.messages.sanitize import format_count, join_names, join_truncated
+from meshlab.base.messages.warning_note import WarningNote
+from meshlab.importers.snapshot import Outcome, Snapshot
 from meshlab.live.clients import SYSTEMS
 from meshlab.model.chains.states import ReplicaState
 from meshlab.model.imported_chains import list_chains
-from meshlab.model.messages.sanitize import format_count, join_names, join_truncated
-from meshlab.model.messages.warning_note import WarningNote
-from meshlab.model.snapshot import Outcome, Snapshot
 from meshlab.model.topology import Topology
 from meshlab.provision.notices import UNCHECKED_REVISION_MESSAGE
 from meshlab.provision.request import PlanRequest
@@ -197,7 +197,7 @@ class ClusterStatus(Status):
         """Name the last backups. An overdue one of etcd is a warning instead."""
         backups = (self.managed or ManagedState()).backups
         lines = []
-        if backups and not backups.is_failing:
+        if backups and backups.has_etcd and not backups.is_failing:
             lines.append(backups.describe(format_request))
         if backups and backups.vault:
             lines.append(f"last Vault snapshot by meshlab: {backups.vault}")

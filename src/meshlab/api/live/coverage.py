@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from meshlab.api.result import format_name_list
+from meshlab.importers.snapshot import Outcome, Snapshot
+from meshlab.importers.snapshot.kinds import SYSTEM_KINDS
 from meshlab.live.clients import SYSTEMS
-from meshlab.model.snapshot import Outcome, Snapshot
-from meshlab.model.snapshot.kinds import SYSTEM_KINDS
 
 
 def describe_coverage_gaps(

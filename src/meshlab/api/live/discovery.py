@@ -12,12 +12,12 @@ from meshlab.api.live.capture.cluster import open_connections, take_snapshot
 from meshlab.api.live.capture.parallel import Progress
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.from_snapshot import topology_of
+from meshlab.importers.snapshot import Outcome, Snapshot
 from meshlab.live.kube_context import KubeContext
 from meshlab.model import LiveError, Topology
-from meshlab.model.snapshot import Outcome, Snapshot
 
 if TYPE_CHECKING:
-    from meshlab.planning.usage.series import Usage
+    from meshlab.capacity.usage.series import Usage
 
 TIMEOUT_S = 120.0
 ROLE_HINT = "`meshlab snapshot --print-role` prints the read-only ClusterRole that is needed"

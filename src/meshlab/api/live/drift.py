@@ -20,18 +20,18 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from meshlab.api.live.addresses import get_addresses
-from meshlab.api.live.applications import CONTROLLER_KINDS, count_desired_pods
+from meshlab.api.live.applications import CONTROLLER_KINDS, count_desired_pods, get_namespace_scope
 from meshlab.api.live.assessment import Assessment
 from meshlab.api.live.capture.parallel import BackgroundRead
 from meshlab.api.live.inventory import Inventory, get_node_addresses
 from meshlab.api.live.managed_state import is_managed
 from meshlab.api.result import Table, build_frame, build_text_frame
+from meshlab.base.messages.sanitize import format_count, join_truncated
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string
 from meshlab.importers.configs.kubernetes.controllers import PodSet
+from meshlab.importers.snapshot import Snapshot
 from meshlab.live.target import Target
 from meshlab.model import Machine, Topology, Workload
-from meshlab.model.messages.sanitize import format_count, join_truncated
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string
-from meshlab.model.snapshot import Snapshot
 from meshlab.provision.observed_state import observe_cluster
 from meshlab.provision.plan.builder import Mode
 from meshlab.review.interface import is_specified
@@ -197,6 +197,8 @@ def detect_drift(
         with observe_cluster(topology, target) as observed:
             observed.resolve_mode(mode)  # raises CannotPlan
 
+    if seal := _compare_seal(inventory, target or stateless_target, timeout_s):
+        comparisons.append(seal)
     read = BackgroundRead(partial(_compare_resources, inventory, target, stateless_target, mode), timeout_s)
     resources = read.wait() or _Resources()
     if read.failure:
@@ -210,6 +212,21 @@ def detect_drift(
         )
         notes.append(_SNAPSHOT_NOTE.format(join_truncated([workload.name for workload in others], 4)))
     return DriftReport(topology.name, comparisons, notes, resources.drift)
+
+
+def _compare_seal(inventory: Inventory, target: Target | None, timeout_s: float) -> FieldComparison | None:
+    """Compare the seal that Vault is configured with. Returns None unless meshlab's manifests may have deployed it."""
+    topology = inventory.topology
+    vault = next((workload for workload in topology.workloads if workload.role == "vault"), None)
+    has_api = any(read.system == "kubernetes" and read.complete for read in inventory.snapshot.reads)
+    if target is None or not has_api or vault is None or vault.object:
+        return None
+    from meshlab.provision.object_drift import read_configured_seal
+
+    seal = BackgroundRead(partial(read_configured_seal, topology, target), timeout_s).wait()
+    if seal == "":
+        return None
+    return FieldComparison(vault.name, "seal", vault.seal or "shamir", seal, "kubernetes")
 
 
 @dataclass(frozen=True)
@@ -229,13 +246,18 @@ def _compare_resources(
     if target is not None:
         from meshlab.provision import bringup
         from meshlab.provision.adopt import is_adopted
+        from meshlab.provision.object_drift import discount_unread_replicas
+        from meshlab.provision.run.kept_versions import with_running_versions
         from meshlab.provision.workloads import has_only_workloads
 
         has_workloads = has_only_workloads(topology, target)
         if has_workloads or is_managed(topology, target):
             # The plan of an imported cluster only checks its machines.
             covered = topology.workloads if has_workloads or not is_adopted(topology, target) else ()
-            return _Resources(bringup.detect_drift(topology, target, mode), covered, has_state=True)
+            drift = bringup.detect_drift(with_running_versions(topology, target), target, mode)
+            if covered:
+                drift = discount_unread_replicas(drift, topology, target)
+            return _Resources(drift, covered, has_state=True)
     if stateless_target and stateless_target.clients and stateless_target.clients.kubernetes:
         return _compare_objects(inventory, stateless_target)
     return _Resources()
@@ -248,14 +270,20 @@ def _compare_objects(inventory: Inventory, target: Target) -> _Resources:
         return _Resources()
     from meshlab.provision.object_drift import detect_object_drift, is_deployed_by_meshlab
 
-    # Pods without meshlab's labels come from other manifests, such as a Helm chart. If all running workloads do, one
-    # that seems to have no pod may only have other labels.
-    running = [workload for workload in topology.workloads if inventory.get_pods(workload)]
+    # Objects without meshlab's labels come from other manifests, such as a Helm chart.
     foreign = []
-    for workload in running:
-        if not any(is_deployed_by_meshlab(pod.data) for pod in inventory.get_pods(workload)):
+    has_own = has_unread = False
+    for workload in topology.workloads:
+        records = inventory.get_pods(workload)
+        if not (records or _were_pods_read(inventory, workload)):
+            has_unread = True
+            records = inventory.find_stateful_sets(workload)
+        if any(is_deployed_by_meshlab(record.data) for record in records):
+            has_own = True
+        elif records:
             foreign.append(workload)
-    if foreign and foreign == running:
+    # If no workload is known to be meshlab's, one that seems to have no pod may only have other labels.
+    if not has_own and (foreign or has_unread):
         return _Resources()
     own = replace(topology, components=tuple(item for item in topology if item not in foreign))
     # An imported workload names its controller, and lacks most of the settings from which that was rendered.
@@ -264,10 +292,17 @@ def _compare_objects(inventory: Inventory, target: Target) -> _Resources:
     return _Resources(detect_object_drift(own, target), own.workloads)
 
 
+def _were_pods_read(inventory: Inventory, workload: Workload) -> bool:
+    """Return whether the pods of each namespace that a workload can be in were listed."""
+    namespaces = {pod.namespace for pod in inventory.get_pods(workload)}
+    namespaces = namespaces or {get_namespace_scope(workload)}
+    return all(inventory.snapshot.covers("Pod", namespace) for namespace in namespaces)
+
+
 def _compare_pods(inventory: Inventory, workload: Workload) -> Iterator[FieldComparison]:
     """Compare a workload whose objects are unknown with its pods. Having none may mean that they have other labels."""
     pods = inventory.get_pods(workload)
-    count = str(len(pods)) if pods else None
+    count = str(len(pods)) if pods and _were_pods_read(inventory, workload) else None
     yield FieldComparison(workload.name, "replicas", str(workload.replicas), count, "kubernetes")
     images_by_pod = [_list_images([pod.get("spec")]) for pod in pods]
     for key, image in (("image", workload.image), ("consensus-image", workload.consensus_image)):
@@ -311,11 +346,15 @@ def _compare_node(inventory: Inventory, machine: Machine) -> Iterator[FieldCompa
         actual = ", ".join(sorted(get_node_addresses(node))) or None
         yield FieldComparison(name, "address", machine.address, actual, "kubernetes")
     kubelet = as_mapping(node.status.get("nodeInfo")).get("kubeletVersion")
-    yield _compare_version(name, "Kubernetes", inventory.topology.versions.kubernetes, kubelet, "kubernetes")
+    versions = inventory.topology.versions
+    if "kubernetes" not in versions.unstated:
+        yield _compare_version(name, "Kubernetes", versions.kubernetes, kubelet, "kubernetes")
 
 
 def _compare_talos_version(inventory: Inventory, name: str) -> Iterator[FieldComparison]:
     """Take the version from the Talos API, or else from the Node's OS image, such as ``Talos (v1.9.0)``."""
+    if "talos" in inventory.topology.versions.unstated:  # The cluster keeps whichever version it has.
+        return
     expected = inventory.topology.versions.talos
     talos = inventory.talos.get(name)
     if talos is not None and talos.status.get("version"):

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from meshlab.base.environment.clock import today
+from meshlab.base.errors import InputError
+from meshlab.importers.snapshot import Snapshot
 from meshlab.live.chains import index_replica_pods
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.environment.clock import today
-from meshlab.model.errors import InputError
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import MAINNET
-from meshlab.model.snapshot import Snapshot
 from meshlab.model.tables.expiry import find_last_day
 from meshlab.model.tables.fork_readiness import ForkReadiness, assess_image
 from meshlab.model.tables.forks import list_last_fork_rows, load_forks

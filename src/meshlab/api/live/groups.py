@@ -10,9 +10,9 @@ from dataclasses import dataclass
 
 from meshlab.api.live.inventory import VAULT_APPS, Inventory
 from meshlab.api.live.readings import UNKNOWN, HealthReading, join_distinct
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_number, as_string, as_strings
+from meshlab.importers.snapshot import Record
 from meshlab.model import RaftGroup
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_number, as_string, as_strings
-from meshlab.model.snapshot import Record
 
 
 @dataclass(frozen=True)

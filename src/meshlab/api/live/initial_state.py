@@ -10,10 +10,10 @@ from meshlab.api.live.assessment import Assessment
 from meshlab.api.live.groups import GroupState
 from meshlab.api.live.readings import UNKNOWN
 from meshlab.api.result import as_warnings, format_name_list
+from meshlab.base.messages.warning_note import WarningNote
+from meshlab.importers.snapshot import Snapshot
 from meshlab.model import Topology, Workload
 from meshlab.model.failover import with_ready_pods
-from meshlab.model.messages.warning_note import WarningNote
-from meshlab.model.snapshot import Snapshot
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 

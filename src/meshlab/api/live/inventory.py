@@ -11,14 +11,14 @@ from urllib.parse import urlsplit
 
 from meshlab.api.live.addresses import get_addresses, get_aws_regions
 from meshlab.api.live.applications import ApplicationMatcher
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
 from meshlab.importers.configs.kubernetes.controllers import PodSet
 from meshlab.importers.configs.kubernetes.software import detect_profile
+from meshlab.importers.snapshot import Outcome, Record, Snapshot
+from meshlab.importers.snapshot.kinds import get_reporting_system
 from meshlab.live.chains import get_pinned_machine
 from meshlab.live.clients import SYSTEMS
 from meshlab.model import Machine, Topology, Workload
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
-from meshlab.model.snapshot import Outcome, Record, Snapshot
-from meshlab.model.snapshot.kinds import get_reporting_system
 
 APP_LABEL = "app.kubernetes.io/name"
 VAULT_APPS = ("vault", "openbao")
@@ -93,6 +93,12 @@ class Inventory:
         pod_set = self.applications.matches.get(workload.name)
         return pod_set.pods if pod_set else []
 
+    def find_stateful_sets(self, workload: Workload) -> list[Record]:
+        """Return the StatefulSets that have the label of a workload with a profile."""
+        names = _get_app_names(workload)
+        records = self.snapshot.get_records("StatefulSet")
+        return [record for record in records if as_string(record.labels.get(APP_LABEL)) in names]
+
     def find_extra_applications(self) -> list[PodSet]:
         """Return the pod sets that no workload of the spec describes, without Jobs."""
         matched_ids = {id(pod_set) for pod_set in self.applications.matches.values()}
@@ -130,9 +136,9 @@ class Inventory:
         return self.find_pod_host(pod) or self.find_machine(get_pinned_machine(as_mapping(pod.get("spec"))))
 
     def find_instances(self, machine: Machine) -> list[Record] | None:
-        """Return the EC2 instances that could be this machine; None if they could not be looked up.
+        """Return the EC2 instances that could be this machine; None if that is unknown.
 
-        Private addresses repeat across VPCs, so several candidates are narrowed by provider ID and tags.
+        Private addresses repeat across VPCs, so a provider ID, a tag or the VPC must confirm a match.
         """
         region = self.regions[machine.name]
         machine_addresses = get_addresses(machine)
@@ -140,19 +146,38 @@ class Inventory:
             return None
         cluster = self.topology.name
         instance_id = self._get_node_value(machine, "spec", "providerID").rpartition("/")[2]
-        candidates = []
-        for instance in self.snapshot.get_records("EC2Instance"):
-            has_address = instance.status.get("address") in machine_addresses
-            is_in_region = region in ("", instance.status.get("region"))
-            is_of_other_cluster = _get_tags(instance).get("meshlab:cluster", cluster) != cluster
-            if has_address and is_in_region and (instance.name == instance_id or not is_of_other_cluster):
-                candidates.append(instance)
+        verdicts = [
+            (instance, self._is_machine(instance, machine, instance_id))
+            for instance in self.snapshot.get_records("EC2Instance")
+            if instance.status.get("address") in machine_addresses
+            and region in ("", instance.status.get("region"))
+        ]
+        candidates = [instance for instance, verdict in verdicts if verdict]
+        if not candidates and any(verdict is None for _, verdict in verdicts):
+            return None
         existing = [instance for instance in candidates if instance.status.get("phase") != "terminated"]
         candidates = existing or candidates[:1]
         cluster_tags = {"meshlab:cluster", f"kubernetes.io/cluster/{cluster}"}
         candidates = _prefer(candidates, lambda instance: instance.name == instance_id)
         candidates = _prefer(candidates, lambda instance: not cluster_tags.isdisjoint(_get_tags(instance)))
         return _prefer(candidates, lambda instance: _get_tags(instance).get("Name") == machine.name)
+
+    def _is_machine(self, instance: Record, machine: Machine, node_instance_id: str) -> bool | None:
+        """Return whether an instance with a machine's private address is that machine; None if nothing tells."""
+        if instance.name == node_instance_id:
+            return True
+        tags = _get_tags(instance)
+        if "meshlab:cluster" in tags:
+            return bool(tags["meshlab:cluster"] == self.topology.name)
+        vpc_ids = {site.vpc_id for site in self.topology.sites if site.name == machine.site} - {""}
+        if vpc_ids and (vpc_id := instance.status.get("vpc")):
+            return vpc_id in vpc_ids
+        # A replacement has another ID than the Node until it joins, so a tag that names the machine outweighs that.
+        if tags.get("Name") == machine.name:
+            return True
+        if node_instance_id.startswith("i-"):
+            return False
+        return True if f"kubernetes.io/cluster/{self.topology.name}" in tags else None
 
     def find_omni_machine(self, machine: Machine) -> Record | None:
         """Return Omni's status of a machine, by UUID or address. Addresses in other clusters are ignored."""

@@ -12,8 +12,8 @@ from meshlab.api.live.readings import NOT_BUILT, collect_machine_readings
 from meshlab.api.live.status import Status
 from meshlab.api.live.unbuilt import mark_unbuilt
 from meshlab.api.result import as_warnings
+from meshlab.importers.snapshot import Snapshot
 from meshlab.model import Machine, Topology
-from meshlab.model.snapshot import Snapshot
 
 _ROW_NAMES = {"aws": "ec2", "kubernetes": "node"}
 

@@ -15,6 +15,9 @@ from meshlab.api.live import expiry
 from meshlab.api.live.backup_status import BackupStatus, read_backup_status
 from meshlab.api.live.capture.parallel import BackgroundRead
 from meshlab.api.result import format_name_list
+from meshlab.base.parsing.coercion import dig
+from meshlab.importers.snapshot import Snapshot
+from meshlab.importers.snapshot.health import unix_time
 from meshlab.live.chains import Pod, index_replica_pods, read_inbound_peers
 from meshlab.live.initial_data import read_download
 from meshlab.live.target import Target
@@ -22,9 +25,6 @@ from meshlab.model import Machine, MeshlabError, Topology
 from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.chains.states import ReplicaState
 from meshlab.model.hardware.missing_disks import find_missing_disks
-from meshlab.model.parsing.coercion import dig
-from meshlab.model.snapshot import Snapshot
-from meshlab.model.snapshot.health import unix_time
 from meshlab.provision.run.handover import catch_up
 from meshlab.provision.run.remote_runs import describe_remote_run
 from meshlab.provision.run.status import RunStatus, read_run_status

@@ -10,11 +10,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from meshlab.base.parsing.coercion import as_mappings, as_string, dig
+from meshlab.importers.snapshot import Record, Snapshot
+from meshlab.importers.snapshot.health import unix_time
 from meshlab.live.chains import get_chain_role
-from meshlab.model.parsing.coercion import as_mappings, as_string, dig
 from meshlab.model.profiles.deployment import CONSENSUS
-from meshlab.model.snapshot import Record, Snapshot
-from meshlab.model.snapshot.health import unix_time
 
 RECENT_S = 86_400.0
 _MAX_LINES = 5

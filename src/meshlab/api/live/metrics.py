@@ -8,9 +8,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from meshlab.api.live.usage import find_server
+from meshlab.importers.snapshot import Snapshot
 from meshlab.incident.collect.collectors.interface import ArtifactNotFoundError
 from meshlab.incident.collect.collectors.prometheus import PERFORMANCE_QUERIES, fetch_series
-from meshlab.model.snapshot import Snapshot
 from meshlab.prometheus.client import Prometheus
 from meshlab.prometheus.services import find_services
 from meshlab.prometheus.transport import PrometheusError

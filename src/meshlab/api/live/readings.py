@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
+from meshlab.api.live.addresses import get_addresses
 from meshlab.api.live.inventory import Inventory
+from meshlab.base.parsing.coercion import as_string, as_strings
 from meshlab.model import Machine, State
-from meshlab.model.parsing.coercion import as_string, as_strings
 
 UNKNOWN = "unknown"
 NOT_BUILT = State.NOT_BUILT.value
@@ -28,9 +29,9 @@ class HealthReading(NamedTuple):
         return self.state not in (*SERVING_STATES, UNKNOWN)
 
 
-def join_distinct(parts: Iterable[str], separator: str = "; ") -> str:
+def join_distinct(parts: Iterable[str]) -> str:
     """Join the distinct, non-empty parts."""
-    return separator.join(dict.fromkeys(filter(None, parts)))
+    return "; ".join(dict.fromkeys(filter(None, parts)))
 
 
 def collect_machine_readings(inventory: Inventory, machine: Machine) -> dict[str, HealthReading]:
@@ -98,9 +99,13 @@ def _assess_ec2(inventory: Inventory, machine: Machine) -> tuple[str, str]:
     instances = inventory.find_instances(machine)
     if instances is None:
         reason = inventory.explain_unread("EC2Instance", inventory.regions[machine.name])
+        if reason:
+            return UNKNOWN, reason
+        if not get_addresses(machine):
+            return UNKNOWN, "cannot look up the EC2 instance: the spec states no address for this machine"
         return (
             UNKNOWN,
-            reason or "cannot look up the EC2 instance: the spec states no address for this machine",
+            f"the EC2 instance at {machine.address} may belong to another network: set the site's `vpc-id`",
         )
     if len(instances) != 1:
         return UNKNOWN, f"{len(instances) or 'no'} EC2 instances have the address {machine.address}"

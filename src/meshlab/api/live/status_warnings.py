@@ -36,6 +36,8 @@ def format_warnings(
             yield describe_missing_disks(machine, disks)
     if managed.backups and managed.backups.is_failing:
         yield managed.backups.describe(format_request)
+    if managed.backups and (problem := managed.backups.describe_schedule_problem()):
+        yield problem
     if managed.node_health:
         yield from format_node_warnings(managed.node_health, format_request)
     for pod, sync in managed.chain_sync.items():

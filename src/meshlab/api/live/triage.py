@@ -12,14 +12,14 @@ from meshlab.api.live.capture.cluster import open_connections
 from meshlab.api.live.capture.parallel import ParallelReads, Progress
 from meshlab.api.live.metrics import fetch_metrics
 from meshlab.importers.from_snapshot import topology_of
+from meshlab.importers.snapshot import Record, Snapshot
+from meshlab.importers.snapshot.storage import save_snapshot
 from meshlab.incident.collect.files.names import sanitize_path
 from meshlab.incident.detect.coverage import LOG_KIND, METRICS_KIND
 from meshlab.incident.graph.alerts import read_alert
 from meshlab.incident.graph.needed_logs import ContainerLog, MachineLog, list_needed_logs
 from meshlab.model import LiveError, Machine, Topology
 from meshlab.model.profiles.deployment import CHAIN_NAMESPACE
-from meshlab.model.snapshot import Record, Snapshot
-from meshlab.model.snapshot.storage import save_snapshot
 from meshlab.prometheus.client import Prometheus
 
 if TYPE_CHECKING:

@@ -13,14 +13,15 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
-from meshlab.model.errors import InputError, LiveError, MeshlabError
-from meshlab.model.parsing.coercion import as_mappings, as_string
-from meshlab.model.snapshot import Snapshot
-from meshlab.planning.inputs import DEFAULT_HISTORY_S
-from meshlab.planning.progress import Progress
-from meshlab.planning.usage.current import current_usage
-from meshlab.planning.usage.prometheus import query_usage
-from meshlab.planning.usage.series import Usage, write_series
+from meshlab.base.errors import LiveError, MeshlabError
+from meshlab.base.folders import hold_folder, replace_file
+from meshlab.base.parsing.coercion import as_mappings, as_string
+from meshlab.capacity.inputs import DEFAULT_HISTORY_S
+from meshlab.capacity.progress import Progress
+from meshlab.capacity.usage.current import current_usage
+from meshlab.capacity.usage.prometheus import query_usage
+from meshlab.capacity.usage.series import Usage, format_series
+from meshlab.importers.snapshot import Snapshot
 from meshlab.prometheus.client import Prometheus
 from meshlab.prometheus.clusters import BY_CLUSTER, SampledSeries, detect_mixed_clusters
 from meshlab.prometheus.selector import selector_text
@@ -89,11 +90,8 @@ def save_usage(usage: Usage, folder: str | Path) -> Path | None:
     if not usage.series:
         return None
     path = Path(folder).expanduser() / USAGE_FILE
-    try:
-        path.parent.mkdir(parents=True, exist_ok=True)
-        write_series(usage, path)
-    except OSError as error:
-        raise InputError.single(path, f"cannot be written: {error.strerror}") from None
+    with hold_folder(path.parent):
+        replace_file(path, format_series(usage))
     return path
 
 

@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from meshlab.api.analysis.failures import SteadyState
     from meshlab.api.analysis.simulation import Simulation
     from meshlab.api.editor.panel import DesignEditor
-    from meshlab.parameters import Parameters
-    from meshlab.simulate import Scenario
+    from meshlab.simulate.parameters import Parameters
+    from meshlab.simulate.scenario.scenario import Scenario
 
 
 class FailureMethods(AnalysedDesign):
@@ -53,11 +53,11 @@ class FailureMethods(AnalysedDesign):
         """
         from meshlab.api.analysis.failures import SteadyState, resolve_failure_targets
 
-        design = self._prepare_design()
+        design, observed = self._prepare_observed()
         return SteadyState(
             design,
             resolve_failure_targets(self._with_topology(design), *components),
-            self._observe_state(design),
+            observed,
         )
 
     def widget(self, folder: str | Path = ".", *, file: str | Path | None = None) -> DesignEditor[Self]:
@@ -90,8 +90,8 @@ class FailureMethods(AnalysedDesign):
         from meshlab.api.analysis.failures import SteadyState
         from meshlab.api.editor.panel import DesignEditor
 
-        design = self._prepare_design()
-        state = SteadyState(design, (), self._observe_state(design))
+        design, observed = self._prepare_observed()
+        state = SteadyState(design, (), observed)
         return DesignEditor(
             replace(self, **get_topology_fields(design)),
             arguments.check_path("folder", folder),
@@ -168,14 +168,14 @@ class FailureMethods(AnalysedDesign):
         from meshlab.api.analysis.scenario_arguments import build_scenario
         from meshlab.api.analysis.simulation import Simulation
 
-        design = self._prepare_design()
+        design, observed = self._prepare_observed()
         resolved_scenario = build_scenario(
             design, scenario, fail, duration=duration, at=at, horizon=horizon, leaders=leaders
         )
         return Simulation(
             design,
             resolved_scenario,
-            self._observe_state(design),
+            observed,
             replicates=replicates,
             seed=seed,
             parameters=parameters,
@@ -219,7 +219,7 @@ class FailureMethods(AnalysedDesign):
         """
         from meshlab.api.analysis.availability import Availability
         from meshlab.api.analysis.promise import MonthlyAvailability
-        from meshlab.parameters.overrides import with_parameters
+        from meshlab.simulate.parameters.overrides import with_parameters
 
         objective = arguments.parse_objective(objective)
         service = service and arguments.get_name(service)
@@ -255,4 +255,5 @@ class FailureMethods(AnalysedDesign):
             self._validated_topology,
             build_condition(self._validated_topology, state.down, state.stopped),
             state.notes,
+            state.stopped,
         )

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from meshlab.api.analysis.latency import Latencies, Payload, ScenarioLatency
     from meshlab.model import Component
-    from meshlab.simulate import Scenario
+    from meshlab.simulate.scenario.scenario import Scenario
 
 
 class LatencyMethods(AnalysedDesign):
@@ -35,7 +35,7 @@ class LatencyMethods(AnalysedDesign):
         fail: Names = ...,
         leaders: Mapping[str, str] | None = ...,
         replicates: int = ...,
-        samples: int = ...,
+        samples: int | None = ...,
         seed: int = ...,
     ) -> Latencies: ...
 
@@ -54,7 +54,7 @@ class LatencyMethods(AnalysedDesign):
         fail: Names = ...,
         leaders: Mapping[str, str] | None = ...,
         replicates: int = ...,
-        samples: int = ...,
+        samples: int | None = ...,
         seed: int = ...,
     ) -> ScenarioLatency: ...
 
@@ -72,7 +72,7 @@ class LatencyMethods(AnalysedDesign):
         leaders: Mapping[str, str] | None = None,
         scenario: Scenario | str | Path | None = None,
         replicates: int = 10,
-        samples: int = 20_000,
+        samples: int | None = None,
         seed: int = 0,
     ) -> Latencies | ScenarioLatency:
         """Estimate the latency of a round trip or of requests, and the share that fails.
@@ -86,7 +86,7 @@ class LatencyMethods(AnalysedDesign):
             The two ends of a round trip: machines, workloads, Raft groups or the Kubernetes API. If `a` reaches `b`
             through `needs`, the request follows that chain.
         request
-            A chain, a workload whose `needs` are followed, or one built-in kind instead of all: ``api-read``,
+            One request instead of all: a chain, a workload whose `needs` are followed, or ``api-read``,
             ``api-write``, ``etcd-put``, ``vault-read``, ``vault-write``, ``kubectl-omni``, ``kubelet-api`` or
             ``chain-rpc``.
         load
@@ -108,7 +108,8 @@ class LatencyMethods(AnalysedDesign):
             A scenario as for `simulate`, and its number of runs. The result then covers one request (by default
             ``api-write``) over time.
         samples, seed
-            Number of Monte Carlo samples, and the random seed.
+            Number of Monte Carlo samples, and the random seed. The default is 20,000, and for a chain the 4,000 that
+            every other result uses.
 
         Raises
         ------
@@ -124,48 +125,23 @@ class LatencyMethods(AnalysedDesign):
         >>> cluster.latency(request="api-read", fail=["master-1", "master-2"]).to_frame()["failed_fraction"].item()
         1.0
         """
-        from meshlab.api.analysis.latency import (
-            Latencies,
-            ScenarioLatency,
-            build_options,
-            resolve_leaders,
-            resolve_origin,
-            resolve_request,
-        )
+        from meshlab.api.analysis.latency import Latencies, ScenarioLatency, build_query, resolve_leaders
         from meshlab.api.analysis.scenario_arguments import build_scenario
 
-        design = self._prepare_design()
+        design, observed = self._prepare_observed()
         endpoints = [design[arguments.get_name(end)].name for end in (a, b) if end is not None]
-        observed = self._observe_state(design)
-        if scenario is None:
-            return Latencies(
-                design,
-                endpoints,
-                request,
-                load,
-                fail,
-                samples=samples,
-                seed=seed,
-                payload=payload,
-                timeout=timeout,
-                observed=observed,
-                leaders=leaders,
-                origin=origin,
-            )
-        chosen_request = resolve_request(design, endpoints, request)
-        return ScenarioLatency(
+        query = build_query(
             design,
-            build_scenario(design, scenario, leaders=resolve_leaders(design, leaders)),
-            chosen_request,
-            build_options(
-                load,
-                payload,
-                timeout,
-                samples=samples,
-                seed=seed,
-                origin=resolve_origin(design, origin, chosen_request),
-            ),
-            replicates=replicates,
-            fail=fail,
-            observed=observed,
+            endpoints,
+            request,
+            load=load,
+            payload=payload,
+            timeout=timeout,
+            origin=origin,
+            samples=samples,
+            seed=seed,
         )
+        if scenario is None:
+            return Latencies(design, query, fail, observed=observed, leaders=leaders)
+        simulated = build_scenario(design, scenario, leaders=resolve_leaders(design, leaders))
+        return ScenarioLatency(design, simulated, query, replicates=replicates, fail=fail, observed=observed)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from meshlab.api.analysis.cost import Cost
     from meshlab.api.analysis.designs import Comparison, WorkerSizing
     from meshlab.api.analysis.savings import ReplicaHeadroom, Rightsizing
-    from meshlab.planning.inputs import TableSource, UsageSource
+    from meshlab.capacity.inputs import TableSource, UsageSource
     from meshlab.prometheus.client import Prometheus
 
 Choices = int | str | Iterable[Any]
@@ -69,8 +69,8 @@ class PlanningMethods(AnalysedDesign):
         >>> round(cluster.cost(samples=200).to_frame().loc["Omni subscription", "usd_per_month"])
         100
         """
-        from meshlab.planning.inputs import with_inputs
-        from meshlab.planning.usage.readings import list_unused_columns
+        from meshlab.capacity.inputs import with_inputs
+        from meshlab.capacity.usage.readings import list_unused_columns
 
         history_s = arguments.parse_duration("history", history)
         with_tables = with_inputs(self, prices=prices, growth=growth, requirements=requirements)
@@ -149,7 +149,7 @@ class PlanningMethods(AnalysedDesign):
         from numbers import Real
 
         from meshlab.api.analysis.capacity import Capacity
-        from meshlab.planning.inputs import with_inputs
+        from meshlab.capacity.inputs import with_inputs
 
         horizon_s = arguments.parse_horizon(horizon)
         day = arguments.parse_date(on)
@@ -196,7 +196,7 @@ class PlanningMethods(AnalysedDesign):
         True
         """
         from meshlab.api.analysis.cost import Cost
-        from meshlab.planning.inputs import with_inputs
+        from meshlab.capacity.inputs import with_inputs
 
         design = with_inputs(
             self._validated_topology if by == "item" else self._prepare_design(), prices=prices
@@ -280,7 +280,7 @@ class PlanningMethods(AnalysedDesign):
         80.0
         """
         from meshlab.api.analysis.savings import Rightsizing
-        from meshlab.planning.inputs import with_inputs
+        from meshlab.capacity.inputs import with_inputs
 
         horizon_s = arguments.parse_horizon(horizon)
         day = arguments.parse_date(on)
@@ -422,7 +422,7 @@ class PlanningMethods(AnalysedDesign):
         >>> meshlab.reference().dimensions()["masters"]
         ('3', '5')
         """
-        from meshlab.planning.explore.dimensions import list_applicable_dimensions
+        from meshlab.capacity.explore.dimensions import list_applicable_dimensions
 
         return {
             name.replace("-", "_"): values

@@ -16,18 +16,18 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.api import edits
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.parsing.table import CsvTable
+from meshlab.capacity.usage.batches import UsageBatch, add_batch, measure_batch, without_usage
+from meshlab.capacity.usage.limits import find_component, get_effective_limit, list_measurements
+from meshlab.capacity.usage.rates import RATES_TABLE
+from meshlab.capacity.usage.sample import SAMPLE_USAGE_FILE, format_sample_usage
+from meshlab.capacity.usage.selection import require_one_cluster
+from meshlab.capacity.usage.series import Usage, format_series
 from meshlab.model import InputError, Topology
 from meshlab.model.components import Tables
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.model.parsing.table import CsvTable
 from meshlab.model.spec import dump
 from meshlab.model.tables.loading import get_validated_rows, load_user_tables
-from meshlab.planning.usage.batches import UsageBatch, add_batch, measure_batch, without_usage
-from meshlab.planning.usage.limits import find_component, get_effective_limit, list_measurements
-from meshlab.planning.usage.rates import RATES_TABLE
-from meshlab.planning.usage.sample import SAMPLE_USAGE_FILE, format_sample_usage
-from meshlab.planning.usage.selection import require_one_cluster
-from meshlab.planning.usage.series import Usage, format_series
 
 INPUTS_FOLDER = "inputs"
 _LOG = logging.getLogger(__name__)

@@ -12,15 +12,15 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from meshlab.api import edits
-from meshlab.api.saving import keep_backup, lock_folder, replace_file
+from meshlab.base.folders import keep_backup, replacing_file
+from meshlab.base.parsing import YAML_LIMITS, read_text
 from meshlab.model import InputError, Topology, spec
 from meshlab.model.inputs import Inputs, SpecFile
-from meshlab.model.parsing import YAML_LIMITS, read_text
 from meshlab.model.spec.rewrite import RewrittenSpec, dump_like
 from meshlab.model.spec.talos_options import save_private_patches, without_private_patches
 
@@ -84,15 +84,18 @@ class PendingSave:
         notices = []
         if not keeps_layout:
             notices.append(f"The layout could not be kept, so your comments are at the end of {self.path}.")
-        with lock_folder(self.path):
+        contents = {self.path: text, **self.input_files}
+        # Every file is written before the first is renamed into place, and the spec is renamed last.
+        with ExitStack() as renames:
+            for file, content in contents.items():
+                if file != self.path:
+                    self._make_folder(file.parent)
+                renames.enter_context(replacing_file(file)).write_bytes(content.encode())
             self._refuse_outside_change(text)
-            for file, content in self.input_files.items():
-                self._make_folder(file.parent)
-                notices += _replace_with_backup(file, content)
-            if keeps_layout and self.has_known_text():
-                replace_file(self.path, text.encode())
-            else:
-                notices += _replace_with_backup(self.path, text)
+            needs_backup = not (keeps_layout and self.has_known_text())
+            for file in [*self.input_files, *([self.path] if needs_backup else [])]:
+                if backup := keep_backup(file, contents[file].encode()):
+                    notices.append(f"The previous {file} is in {backup}.")
         for notice in notices:
             _LOG.warning("%s", notice)
         return CompletedSave(SpecFile(self.path.absolute(), text), tuple(notices))
@@ -125,13 +128,6 @@ class PendingSave:
             problem = "has changed since this cluster was loaded or saved, so saving would undo that change"
             hint = "run meshlab.load() again and repeat your edit on its result, or save under another name"
             raise InputError.single(self.path, problem, hint)
-
-
-def _replace_with_backup(path: Path, text: str) -> list[str]:
-    """Write a file, and return the notice of its backup if it needed one."""
-    backup = keep_backup(path, text.encode())
-    replace_file(path, text.encode())
-    return [f"The previous {path} is in {backup}."] if backup else []
 
 
 def record_save(inputs: Inputs, saved: SpecFile) -> Inputs:

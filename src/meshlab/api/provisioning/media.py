@@ -12,7 +12,7 @@ from meshlab.provision.state.approval import NotApproved
 
 
 def write_boot_media(
-    topology: Topology, target: Target, output: str | Path, approve: str | None
+    topology: Topology, target: Target, output: str | Path, approve: str | None, *, overwrite: bool = False
 ) -> BootMedia:
     """Write the boot settings; see `Cluster.media`."""
 
@@ -29,4 +29,5 @@ def write_boot_media(
         target,
         folder,
         lambda plan: run_interactively(plan, topology, target, check_approval, lambda _: None),
+        overwrite=overwrite,
     )

@@ -10,7 +10,6 @@ from typing import Any
 
 from meshlab.api.arguments import resolve_names
 from meshlab.model import InputError, Topology
-from meshlab.model.messages.suggestions import suggest_names
 from meshlab.provision.request import OPTION_NAMES, PlanRequest
 
 _REQUEST_DEFAULTS = {field.name: field.default for field in fields(PlanRequest)}
@@ -25,24 +24,11 @@ _CHOICES = {
     "upgrade": ("talos", "kubernetes"),
     "rotate_ca": ("talos", "kubernetes"),
     "recover": ("etcd", "vault"),
-    "save": ("etcd", "vault"),
 }
 
 
 def build_request(topology: Topology, options: Mapping[str, Any]) -> PlanRequest:
     """Return the request for these options. Errors name Python arguments, not command-line flags."""
-    known_options = ["mode", *dict.fromkeys(OPTION_NAMES.get(name, name) for name in _REQUEST_DEFAULTS)]
-    for name in options:
-        if name in _FIELD_BY_OPTION and _FIELD_BY_OPTION[name] in options:
-            raise InputError.single(name, f"cannot be combined with its former name {_FIELD_BY_OPTION[name]}")
-        if name not in (*known_options, *_REQUEST_DEFAULTS):
-            suggestions = suggest_names(name, known_options)
-            hint = (
-                f"did you mean {suggestions[0]!r}?"
-                if suggestions
-                else f"the options are {', '.join(known_options)}"
-            )
-            raise InputError.single("plan", f"unknown option {name!r}", hint)
     dropped = _list_dropped_machines(topology, options.get("retire"))
     values = {
         name: _check_option(topology, name, value, dropped)
@@ -138,7 +124,7 @@ def _check_machines(
     # An empty selection must not turn into the default operation, a bring-up.
     if not machines and name not in ("lost", "leave_out"):
         raise InputError.single(name, "no machine was given")
-    if name in ("wipe_ephemeral", "make_room"):
+    if name == "wipe_ephemeral":
         if len(machines) > 1:
             raise InputError.single(name, f"takes one machine, got {len(machines)}")
         return machines[0]

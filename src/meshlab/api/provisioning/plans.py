@@ -11,15 +11,14 @@ from collections.abc import Sequence
 from dataclasses import astuple, dataclass
 from functools import cached_property
 from html import escape
-from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
-from meshlab.api.arguments import Names, explain_missing_extras
+from meshlab.api.arguments import explain_missing_extras
 from meshlab.api.provisioning.options import build_request, flags_to_keywords
 from meshlab.api.provisioning.runs import Run, advance_and_wait
 from meshlab.api.result import Result, build_frame, describe_frame, finish_plot, fits_repr, render_fold
-from meshlab.live.clients import Clients, describe_unbound
+from meshlab.base.reporting.html import render_literal
+from meshlab.live.clients import describe_unbound
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import Topology
 from meshlab.provision import notices
@@ -33,11 +32,11 @@ from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import format_estimate, preview
 from meshlab.provision.protection.prediction import predict_interruptions
-from meshlab.provision.request import PlanRequest
 from meshlab.provision.run.applied_spec import SpecEdits, find_spec_edits
-from meshlab.provision.run.approval_summary import format_cautions, format_change_count
+from meshlab.provision.run.approval_summary import format_cautions, format_change_count, format_preview_title
 from meshlab.provision.run.attach import RunHandle, attach
 from meshlab.provision.run.change_summary import format_plan_changes, list_plan_changes, list_writes
+from meshlab.provision.run.kept_versions import with_running_versions
 from meshlab.provision.run.start import PauseOptions, start_if_new
 from meshlab.provision.run.stops import find_critical_sequences, find_step, is_irreversible
 from meshlab.provision.run.timelines import estimate_remaining_s
@@ -48,7 +47,6 @@ from meshlab.provision.state.hung_writer import protect_this_process
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.workloads import get_server, is_workloads_plan
-from meshlab.reporting.html import render_literal
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -61,29 +59,20 @@ _PREVIEW_LINES = 22
 _BIND_HINT = "use cluster.bind(...).plan(), or cluster.emulate().plan() to rehearse it"
 
 
-def plan(
-    topology: Topology,
-    target: Target | None,
-    *,
-    mode: Mode | None = None,
-    upgrade: str | None = None,
-    reboot: Names | None = None,
-    destroy: bool = False,
-    **other: Any,
-) -> ClusterPlan:
+def plan(topology: Topology, target: Target | None, **options: Any) -> ClusterPlan:
     """Plan a bring-up, or one other operation. If that operation has an unfinished run, return its plan.
 
     Parameters
     ----------
     topology, target
         The design and the live systems. Without a target the plan is an offline preview.
-    mode, upgrade, reboot, destroy, **other
+    **options
         See `Cluster.plan`.
 
     Raises
     ------
     InputError
-        An option is unknown or invalid, or two operations were requested.
+        An option is invalid, or two operations were requested.
     CannotPlan
         The operation is not possible in the cluster's state, or needs a live cluster.
 
@@ -93,13 +82,15 @@ def plan(
     >>> plan(reference(), None, reboot="master-1").to_frame().index[1]
     'kubernetes/drain-master-1'
     """
-    request = build_request(
-        topology, {"mode": mode, "upgrade": upgrade, "reboot": reboot, "destroy": destroy} | other
-    )
+    request = build_request(topology, options)
+    mode: Mode | None = options.get("mode")
     if target is None:
-        run_plan = _plan_offline(request, topology, mode)
+        if not request.has_preview:
+            raise CannotPlan(f"the steps of this operation depend on the live cluster's state: {_BIND_HINT}")
+        run_plan = request.preview(topology, mode)
         return ClusterPlan(run_plan, topology, None, Guard(topology).verdicts(run_plan), request.leave_out)
     protect_this_process(Workspace.locate(target, topology.name).journal)
+    topology = topology if request.destroy else with_running_versions(topology, target)
     run_plan = request.plan(topology, target, mode)
     return ClusterPlan(
         run_plan,
@@ -108,16 +99,6 @@ def plan(
         tuple(evaluate_plan(run_plan, topology, target).values()),
         request.leave_out,
     )
-
-
-def _plan_offline(request: PlanRequest, topology: Topology, mode: Mode | None) -> Plan:
-    is_bringup = request == PlanRequest(only=request.only, drain=request.drain)
-    if not (is_bringup or (request.destroy and not request.only) or request.upgrade or request.reboot):
-        raise CannotPlan(f"the steps of this operation depend on the live cluster's state: {_BIND_HINT}")
-    with TemporaryDirectory(prefix="meshlab-preview-") as folder:
-        # A real target gives real durations; with no clients, nothing can be contacted.
-        target = Target("offline", Path(folder), mode=mode or "", clients=Clients())
-        return request.plan(topology, target, mode, compare_live=False)
 
 
 @dataclass(frozen=True, repr=False)
@@ -267,6 +248,7 @@ class ClusterPlan(Result):
             Print a line per step while waiting.
         skip_checks
             Ids of `Cluster.doctor` checks whose failure only warns. A new bring-up runs those checks first.
+            ``lease`` lets a repair proceed although the cluster's lease is unreachable.
 
         Raises
         ------
@@ -502,9 +484,9 @@ class ClusterPlan(Result):
     @property
     def title(self) -> str:
         """The operation, its target and mode, and the approval phrase."""
-        mode = "" if is_workloads_plan(self.plan) else f", {self.mode} mode"
         if self.target is None:
-            return f"{self.plan.name} (offline preview{mode}): {len(self.plan)} steps"
+            return format_preview_title(self.plan)
+        mode = "" if is_workloads_plan(self.plan) else f", {self.mode} mode"
         kind = "real infrastructure" if self.target.real else "emulated"
         approval = "" if self.empty else f". Approval phrase: {self.approval}"
         change_count = format_change_count(self.plan)

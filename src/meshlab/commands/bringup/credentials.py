@@ -9,9 +9,12 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.base.errors import InputError
+from meshlab.base.folders import add_files
 from meshlab.commands.bringup import options
 from meshlab.commands.output import (
     Json,
+    Overwrite,
     Spec,
     TargetName,
     load_topology,
@@ -19,7 +22,6 @@ from meshlab.commands.output import (
     print_result,
 )
 from meshlab.live.target import Target
-from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
     from meshlab.live.secret import Secret
@@ -47,9 +49,9 @@ def credentials(
     as_json: Json = False,
     kubeconfig: options.Kubeconfig = None,
     context: options.KubeContext = None,
+    overwrite: Overwrite = False,
 ) -> None:
     """Write the admin kubeconfig and talosconfig (mode 0600). Example: `meshlab credentials cluster.yaml`"""
-    from meshlab.live import private_file
     from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
     from meshlab.provision.systems.vault.keys import INIT_REPLY, PENDING_KEYS, export_previous_keys
 
@@ -87,10 +89,7 @@ def credentials(
             f"cluster {topology.name} has no credentials yet",
             "bring it up: meshlab apply SPEC",
         )
-    output.mkdir(mode=0o700, parents=True, exist_ok=True)
-    for name, text in file_contents.items():
-        private_file.write(output / name, text)
-    files = [str(output / name) for name in file_contents]
+    files = list(map(str, add_files(output, file_contents, overwrite=overwrite, private=True)))
     print_result({"files": files}, as_json, f"wrote {', '.join(files)}")
 
 
@@ -327,8 +326,8 @@ def _require_confirmation(phrase: str, entered_phrase: str | None, reason: str) 
 def _read_passphrase(file: Path | None, *, is_new: bool = False) -> Secret[str]:
     from getpass import getpass
 
+    from meshlab.base.parsing import read_text
     from meshlab.live.secret import Secret
-    from meshlab.model.parsing import read_text
     from meshlab.provision.state.secret_store import check_new_passphrase
 
     if file is not None:

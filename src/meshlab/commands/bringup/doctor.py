@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import typer
-
+from meshlab.base.environment.extras import require_modules
 from meshlab.commands.bringup import options
 from meshlab.commands.output import (
     Json,
@@ -19,8 +18,6 @@ from meshlab.commands.output import (
 )
 from meshlab.commands.screen import format_result
 from meshlab.commands.strict import Problems, Strict
-from meshlab.model.environment.extras import require_modules
-from meshlab.model.errors import CheckFailed
 
 
 def doctor(
@@ -50,7 +47,6 @@ def doctor(
     report = replace(report, steps=tuple(name_files(step, str(spec), target) for step in report.steps))
     text = format_result(DoctorReport(report, is_real=live_target.real), verbose=verbose)
     print_result(report.to_dict(), as_json, text)
-    if report.filter_by_status("fail"):
-        raise typer.Exit(CheckFailed.exit_code)
-    if strict:
-        Problems(unchecked=[check.id for check in report.filter_by_status("unknown")]).exit_if_any()
+    failed = [check.id for check in report.filter_by_status("fail")]
+    unchecked = [check.id for check in report.filter_by_status("unknown")]
+    Problems(failed=failed, unchecked=unchecked).exit_if_any(strict=strict)

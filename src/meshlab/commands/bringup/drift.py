@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import shlex
 
-import typer
-
+from meshlab.base.environment.extras import require_modules
 from meshlab.commands.bringup import options
 from meshlab.commands.bringup.options import select_target
 from meshlab.commands.output import (
@@ -20,9 +19,7 @@ from meshlab.commands.output import (
 )
 from meshlab.commands.screen import format_result
 from meshlab.commands.snapshot import FromCluster, Kubeconfig, read_state
-from meshlab.commands.strict import Strict
-from meshlab.model.environment.extras import require_modules
-from meshlab.model.errors import CheckFailed, LiveError
+from meshlab.commands.strict import Problems, Strict
 
 RESOURCES_TIMEOUT_S = 3600.0
 """A large cluster behind a slow tunnel takes minutes to compare, and the user can interrupt the command."""
@@ -68,7 +65,6 @@ def drift(
         next_action = "`meshlab status` shows which systems cannot be read."
     closing = [f"Next: {next_action}"] if report else []
     print_result(report.to_dict(), as_json, format_result(report, verbose=verbose, closing=closing))
-    if report.differences:
-        raise typer.Exit(CheckFailed.exit_code)
-    if is_incomplete or (strict and report.unchecked):
-        raise typer.Exit(LiveError.exit_code)
+    failed = list(dict.fromkeys(comparison.component for comparison in report.differences))
+    unchecked = list(dict.fromkeys(comparison.component for comparison in report.unchecked))
+    Problems(failed=failed, unchecked=unchecked).exit_if_any(strict=strict or is_incomplete)

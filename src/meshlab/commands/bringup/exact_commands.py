@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from meshlab.model.messages.replacement import APPLY
+from meshlab.model.worker_replacement import APPLY
 
 
 def fill_in_commands(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -9,12 +10,11 @@ import typer
 
 from meshlab.commands.output import (
     Json,
+    Overwrite,
     Spec,
-    ensure_writable,
     load_topology,
     print_notice,
     print_result,
-    report_write_errors,
 )
 
 
@@ -26,26 +26,51 @@ def export(
     ] = None,
     output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("export"),
     as_json: Json = False,
+    against: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="BASE", help="the spec that the cluster runs (default: that of the earlier export)"
+        ),
+    ] = None,
+    approve: Annotated[
+        str, typer.Option(metavar="PHRASE", help="consent to erase data, as the refusal prints it")
+    ] = "",
+    config_layout: Annotated[
+        str,
+        typer.Option(
+            metavar="VERSION",
+            help="the Talos version whose config layout the cluster has in Omni (default: that of the first export)",
+        ),
+    ] = "",
+    overwrite: Overwrite = False,
 ) -> None:
     """Export the spec for OpenTofu, Omni or talosctl, and GitOps. Example: `meshlab export cluster.yaml`
 
     Works offline; the files contain no secrets. `meshlab plan` recognises resources that Terraform creates from them.
-    Chain replicas keep the names that they have in the output directory.
+    A later export to the same directory refuses what `meshlab check` refuses, and needs consent to erase data.
     """
+    from meshlab.base.messages.sanitize import join_names
     from meshlab.provision.export.files import README_FILE
     from meshlab.provision.export.folder import write_export
     from meshlab.provision.export.haproxy import HAPROXY_FILE, describe_proxy_gaps
-    from meshlab.provision.systems.chains.fork_notices import describe_open_releases
+    from meshlab.provision.systems.chains.fork_notices import describe_exported_forks, describe_open_releases
     from meshlab.provision.systems.monitoring import describe_monitoring_gaps
     from meshlab.provision.systems.talos.sizes import format_size_notices
     from meshlab.provision.unapplied import describe_missing_chain_inputs
 
-    ensure_writable(output, folder=True)
     topology = load_topology(spec)
-    with report_write_errors(output):
-        written = write_export(topology, mode, output)
+    written = write_export(
+        topology,
+        mode,
+        output,
+        base=load_topology(against) if against else None,
+        wipes=[name for word, name in pairwise(approve.split()) if word == "wipe"],
+        layout_version=config_layout,
+        overwrite=overwrite,
+    )
     notices = (
         *describe_open_releases(topology),
+        *describe_exported_forks(topology),
         *format_size_notices(topology),
         *describe_missing_chain_inputs(topology),
         *describe_proxy_gaps(topology),
@@ -61,8 +86,11 @@ def export(
     )
     if HAPROXY_FILE in written.files:
         message += f"\nmeshlab does not deploy {output / HAPROXY_FILE}; docs/proxy.md says how to run it."
-    paths = {
+    if losses := [loss.label for loss in written.change.losses]:
+        message += f"\nThe cluster loses {join_names(losses)} when it runs this export."
+    document = {
         "files": [str(output / name) for name in written.files],
         "removed": [str(output / name) for name in written.removed],
+        "erased": written.change.erased,
     }
-    print_result(paths, as_json, message)
+    print_result(document, as_json, message)

@@ -12,8 +12,8 @@ from typing import Annotated, Literal
 
 import typer
 
+from meshlab.base.errors import CheckFailed, InputError
 from meshlab.commands.output import Json, Spec, TargetName, load_topology, print_result, resolve_target
-from meshlab.model.errors import CheckFailed, InputError
 
 MAX_LISTED_CHANGES = 8
 

@@ -7,10 +7,18 @@ from typing import Annotated
 
 import typer
 
+from meshlab.base.environment.extras import require_modules
 from meshlab.commands.bringup import options
 from meshlab.commands.bringup.plans import _execute_plan
-from meshlab.commands.output import Json, Spec, TargetName, load_topology, print_result, resolve_target
-from meshlab.model.environment.extras import require_modules
+from meshlab.commands.output import (
+    Json,
+    Overwrite,
+    Spec,
+    TargetName,
+    load_topology,
+    print_result,
+    resolve_target,
+)
 
 
 def media(
@@ -20,6 +28,7 @@ def media(
     as_json: Json = False,
     approve: options.Approve = None,
     yes: options.Yes = False,
+    overwrite: Overwrite = False,
 ) -> None:
     """Write the Image Factory schematic with which bare-metal machines join Omni.
 
@@ -34,7 +43,11 @@ def media(
     topology = load_topology(spec)
     live_target = resolve_target(target, topology)
     boot_media = write_media(
-        topology, live_target, output, lambda plan: _execute_plan(plan, topology, live_target, approve, yes)
+        topology,
+        live_target,
+        output,
+        lambda plan: _execute_plan(plan, topology, live_target, approve, yes),
+        overwrite=overwrite,
     )
     print_result(
         {"files": [str(path) for path in boot_media.files], "expires": boot_media.expires.isoformat()},

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
+from meshlab.base.errors import InputError
 from meshlab.commands.output import print_notice, resolve_target
-from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target
@@ -32,7 +32,11 @@ Override = Annotated[
     ),
 ]
 SkipCheck = Annotated[
-    list[str] | None, typer.Option(metavar="ID", help="only warn if this `doctor` check fails (repeatable)")
+    list[str] | None,
+    typer.Option(
+        metavar="ID",
+        help="only warn if this `doctor` check fails; `lease` runs without the lease (repeatable)",
+    ),
 ]
 Until = Annotated[
     str | None, typer.Option(metavar="STEP", help="pause after this step (an id from `plan --verbose`)")
@@ -87,7 +91,6 @@ Snapshot = Annotated[
         "etcd|vault|FILE",
     ),
 ]
-Save = Annotated[Store, typer.Option("--save", hidden=True)]  # same as --snapshot etcd|vault
 Rekey = Annotated[
     str | None,
     _maintenance_option(
@@ -157,13 +160,6 @@ Adopt = Annotated[
     bool,
     _maintenance_option("--adopt", "take ownership of the spec's resources that this state did not create"),
 ]
-OmniRollout = Annotated[
-    bool,
-    typer.Option(
-        "--omni-rollout",
-        help="let Omni roll out config changes itself, without drains or a test on one machine first",
-    ),
-]
 AwsOnly = Annotated[
     bool,
     typer.Option(
@@ -178,6 +174,13 @@ Kubeconfig = Annotated[
 ]
 KubeContext = Annotated[
     str | None, typer.Option(metavar="NAME", help="context in --kubeconfig, or in kubectl's default files")
+]
+PlanTarget = Annotated[
+    str | None,
+    typer.Option(
+        "--target",
+        help="`embedded` (the emulator), `live` or a target file; default: a running emulator, or else a preview",
+    ),
 ]
 Offline = Annotated[
     bool, typer.Option("--offline", help="unseal or recover while the shared state's bucket is unreachable")

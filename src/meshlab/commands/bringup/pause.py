@@ -12,6 +12,7 @@ from typing import Annotated
 
 import typer
 
+from meshlab.base.errors import InputError
 from meshlab.commands.bringup import options
 from meshlab.commands.output import (
     Json,
@@ -21,7 +22,6 @@ from meshlab.commands.output import (
     print_result,
     show_activity,
 )
-from meshlab.model.errors import InputError
 
 
 def pause(

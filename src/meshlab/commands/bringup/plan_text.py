@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from meshlab.provision.run.status import RunStatus
 
 STORED_PLAN_NOTE = "This is that run's stored plan. `meshlab status` shows the cluster as it is now."
+PREVIEW_NOTE = "Not compared with a live cluster: pass --target, or rehearse it after `meshlab emulate up`."
 QUORUM_UNAFFECTED = "untouched"
 COMPLETED_STATES = ("done", "adopted")  # "adopted": the step's result was already in place
 
@@ -75,6 +76,38 @@ def format_run_status(status: RunStatus | None, plan: Plan | None = None) -> lis
         return []
     line = status.describe()
     return [line[0].upper() + line[1:], *status.format_pause_notes()]
+
+
+def format_preview_headline(plan: Plan) -> str:
+    """Name an offline preview, with its duration."""
+    from meshlab.provision.plan.preview import format_estimate
+    from meshlab.provision.run.approval_summary import format_preview_title
+    from meshlab.provision.run.timelines import estimate_remaining_s
+
+    return f"{format_preview_title(plan)}; about {format_estimate(estimate_remaining_s(plan, ()))}"
+
+
+def format_approval_hint(plan: Plan, command: str, has_started: bool, is_refused: bool) -> list[str]:
+    """Return how to run the plan with `command`, or how to continue it."""
+    from meshlab.provision.plan.data_loss import format_consent
+    from meshlab.provision.state.approval import format_approval_phrase
+
+    phrase = f"{format_approval_phrase(plan)} {format_consent(plan.last_copies)}".strip()
+    approved_command = f'{command} --approve "{phrase}"'
+    if is_refused:
+        next_action = f"continue: {command}" if has_started else "plan again"
+        override = format_approval_phrase(plan, "override")
+        return [
+            f"first remove the cause of the refusal, then {next_action}",
+            f'to risk quorum loss instead: {approved_command} --override "{override}"',
+        ]
+    if has_started:
+        return [f"to continue: {command}"]
+    if plan.changes:
+        return [f"to run it: {approved_command}"]
+    if any(step.declaration.probe_pods for step in plan if step.intent == "check"):
+        return [f"to verify with temporary probe pods: {approved_command}"]
+    return []
 
 
 def _format_action(plan: Plan, row: dict[str, Any]) -> str:

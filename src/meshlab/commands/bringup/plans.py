@@ -18,31 +18,34 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from meshlab.base.environment.extras import MissingExtra
+from meshlab.base.errors import InputError, MeshlabError
+from meshlab.base.folders import add_files
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.commands.bringup import options, plan_text
 from meshlab.commands.bringup.exact_commands import exact_refusals, fill_in_commands
 from meshlab.commands.bringup.problems import find_plan_problems, find_run_problems
-from meshlab.commands.bringup.request import PlanRequest
 from meshlab.commands.output import (
     Json,
+    Overwrite,
     Spec,
     TargetName,
     Verbose,
     ensure_writable,
     load_topology,
+    open_output,
     print_notice,
     print_result,
-    report_write_errors,
     show_activity,
     update_status_line,
-    write_output,
 )
 from meshlab.commands.strict import Strict
-from meshlab.model.errors import InputError, MeshlabError
-from meshlab.model.messages.sanitize import join_truncated
+from meshlab.provision.request import PlanRequest
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model import Topology
+    from meshlab.provision.plan.builder import Mode
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.run.attach import RunHandle
     from meshlab.provision.run.start import PauseOptions
@@ -50,7 +53,7 @@ if TYPE_CHECKING:
 
 def plan(
     spec: Spec,
-    target: TargetName = "embedded",
+    named_target: options.PlanTarget = None,
     reboot: options.Reboot = None,
     upgrade: options.Upgrade = None,
     retire: options.Retire = None,
@@ -61,7 +64,6 @@ def plan(
     reseal: options.MigrateSeal = False,
     rotate_ca: options.RotateCa = None,
     rotate_jwt: options.RotateJwt = False,
-    save: options.Save = None,
     defragment: options.Defragment = False,
     mend_members: options.RepairMembers = False,
     mend_clocks: options.SyncClocks = False,
@@ -91,22 +93,28 @@ def plan(
     kubeconfig: options.Kubeconfig = None,
     context: options.KubeContext = None,
     verbose: Verbose = False,
-    omni_rollout: options.OmniRollout = False,
     offline: options.Offline = False,
     resync: options.Resync = None,
     strict: Strict = False,
+    overwrite: Overwrite = False,
 ) -> None:
     """Preview a bring-up or maintenance operation without changing anything.
 
     Example: `meshlab plan cluster.yaml`, `meshlab plan reference --reboot master-2`
+
+    Without a target or a running emulator, the plan is an offline preview, which cannot be approved.
+    Exits with 2 if the plan is refused, and with 1 if its run has failed or was interrupted.
     """
+    from meshlab.live.target import NoTarget
     from meshlab.provision.drain_preview import preview_drains
+    from meshlab.provision.guard.guard import Guard
     from meshlab.provision.guard.live_membership import evaluate_plan
     from meshlab.provision.plan.preview import build_step_rows, summarize_plan
     from meshlab.provision.protection.prediction import predict_interruptions
     from meshlab.provision.run.applied_spec import find_spec_edits
     from meshlab.provision.run.approval_summary import format_approval_summary, format_cautions
     from meshlab.provision.run.change_summary import list_plan_changes
+    from meshlab.provision.run.kept_versions import with_running_versions
     from meshlab.provision.run.status import read_run_status
     from meshlab.provision.run.user_steps import format_edit_notices, format_user_steps, list_user_steps
     from meshlab.provision.systems.operations import create_operation
@@ -114,44 +122,48 @@ def plan(
 
     request = _build_request(locals())
     topology = load_topology(spec)
-    live_target = options.select_target(topology, target, kubeconfig, context, offline)
+    target = "embedded" if named_target is None else named_target
+    try:
+        live_target = options.select_target(topology, target, kubeconfig, context, offline)
+    except NoTarget, MissingExtra:
+        # A cluster that the user has named is never replaced by a preview.
+        if (named_target, kubeconfig, context) != (None, None, None) or offline or not request.has_preview:
+            raise
+        live_target = None
     command = request.format_command(str(spec), target, kubeconfig=kubeconfig, context=context)
     command += " --offline" if offline else ""
-    ensure_writable(output, folder=policy)
+    ensure_writable(None if policy else output)
     ensure_writable(graph)
     if policy and (graph or strict):
         option = "--graph" if graph else "--strict"
         raise InputError.single(option, "cannot be combined with --policy", "use only one of them")
     if policy:
-        _output_policies(
-            request.plan(topology, live_target, mode, compare_live=False),
-            topology,
-            live_target,
-            output,
-            as_json,
-        )
+        _output_policies(request, topology, live_target, mode, output, as_json=as_json, overwrite=overwrite)
         return
-    with (
-        show_activity(f"reading the state of {live_target.name}"),
-        exact_refusals(spec, target, kubeconfig, context),
-    ):
-        run_plan = request.plan(topology, live_target, mode)
-        step_verdicts = evaluate_plan(run_plan, topology, live_target)
-    run_status = read_run_status(live_target, topology.name)
+    with exact_refusals(spec, target, kubeconfig, context):
+        if live_target is None:
+            run_plan = request.preview(topology, mode)
+            step_verdicts = {verdict.step: verdict for verdict in Guard(topology).verdicts(run_plan)}
+            run_status = None
+        else:
+            with show_activity(f"reading the state of {live_target.name}"):
+                topology = topology if request.destroy else with_running_versions(topology, live_target)
+                run_plan = request.plan(topology, live_target, mode)
+                step_verdicts = evaluate_plan(run_plan, topology, live_target)
+            run_status = read_run_status(live_target, topology.name)
     open_run = (
         run_status
         if run_status is not None and run_status.open and run_status.plan.run == run_plan.run
         else None
     )
     if output:
-        with report_write_errors(output):
-            run_plan.save(output)
+        run_plan.save(output)
         print_notice(f"wrote {output}")
     if graph:
         from meshlab.views.plots.steps import plot_steps
 
-        with report_write_errors(graph):
-            plot_steps(run_plan).savefig(graph, dpi=130, format="png")
+        with open_output(graph) as draft:
+            plot_steps(run_plan).savefig(draft, dpi=130, format="png")
         print_notice(f"wrote {graph}")
     step_rows = build_step_rows(
         run_plan,
@@ -174,7 +186,13 @@ def plan(
     if run_plan.empty:
         headline = summarize_plan(run_plan, has_user_steps=bool(user_steps))
         details = format_cautions(run_plan)
-    if refused := [name for name, verdict in step_verdicts.items() if verdict.ruling == "refused"]:
+    refused = [name for name, verdict in step_verdicts.items() if verdict.ruling == "refused"]
+    if live_target is None:
+        headline = plan_text.format_preview_headline(run_plan)
+        next_actions = [plan_text.PREVIEW_NOTE]
+    else:
+        next_actions = plan_text.format_approval_hint(run_plan, command, open_run is not None, bool(refused))
+    if refused:
         headline += f"\nREFUSED: {join_truncated(refused, 3)} would endanger a quorum."
     lists_steps = verbose or every or why
     if lists_steps:
@@ -191,11 +209,11 @@ def plan(
             *plan_text.format_destroy_notices(run_plan, request.leave_out),
             *format_edit_notices(topology, spec_edits),
             *format_user_steps(user_steps),
-            *_format_approval_hint(run_plan, command, open_run is not None, bool(refused)),
+            *next_actions,
             *([] if lists_steps or run_plan.empty else ["--verbose shows each step with its id."]),
         ]
     )
-    document = _build_plan_document(run_plan, step_rows)
+    document = _build_plan_document(run_plan, step_rows, is_preview=live_target is None)
     document["changes"] = list(map(asdict, list_plan_changes(run_plan, spec_edits)))
     document["restart_causes"] = list(map(asdict, spec_edits.restart_causes))
     document["user_steps"] = list(map(asdict, user_steps))
@@ -205,8 +223,8 @@ def plan(
     if interruptions or "drains" in document:
         document["interruptions"] = list(map(asdict, interruptions))
     print_result(document, as_json, fill_in_commands(text, spec, target, kubeconfig, context))
-    if strict:
-        find_plan_problems(run_plan, refused, run_status).exit_if_any()
+    problems = find_plan_problems(run_plan, refused, run_status, is_preview=live_target is None)
+    problems.exit_if_any(strict=strict)
 
 
 def apply(
@@ -222,7 +240,6 @@ def apply(
     reseal: options.MigrateSeal = False,
     rotate_ca: options.RotateCa = None,
     rotate_jwt: options.RotateJwt = False,
-    save: options.Save = None,
     defragment: options.Defragment = False,
     mend_members: options.RepairMembers = False,
     mend_clocks: options.SyncClocks = False,
@@ -243,7 +260,6 @@ def apply(
     only: options.Only = None,
     kubeconfig: options.Kubeconfig = None,
     context: options.KubeContext = None,
-    omni_rollout: options.OmniRollout = False,
     offline: options.Offline = False,
     resync: options.Resync = None,
     strict: Strict = False,
@@ -258,6 +274,7 @@ def apply(
     A new bring-up first runs the checks of `meshlab doctor`. To install over an occupied disk, add `wipe DISK` to the
     phrase, with the name that `doctor` prints; `--yes` never does that.
     """
+    from meshlab.provision.run.kept_versions import with_running_versions
     from meshlab.provision.run.start import PauseOptions
     from meshlab.provision.systems.verify import format_verdict, list_skipped_steps
 
@@ -270,6 +287,7 @@ def apply(
         show_activity(f"reading the state of {live_target.name}"),
         exact_refusals(spec, target, kubeconfig, context),
     ):
+        topology = with_running_versions(topology, live_target)
         run_plan = request.plan(topology, live_target, mode)
     notices = [
         fill_in_commands(notice, spec, target, kubeconfig, context)
@@ -328,6 +346,7 @@ def destroy(
     kubeconfig: options.Kubeconfig = None,
     context: options.KubeContext = None,
     strict: Strict = False,
+    skip_check: options.SkipCheck = None,
 ) -> None:
     """Permanently delete the cluster and its data. Example: `meshlab destroy cluster.yaml --yes`
 
@@ -348,7 +367,16 @@ def destroy(
     notices += plan_text.format_destroy_notices(run_plan, request.leave_out)
     pause_options = PauseOptions(until, step, pause_before_irreversible)
     run = _execute_plan(
-        run_plan, topology, live_target, approve, yes, override, pause_options, verbose, (), notices
+        run_plan,
+        topology,
+        live_target,
+        approve,
+        yes,
+        override,
+        pause_options,
+        verbose,
+        skip_check or (),
+        notices,
     )
     subject = "workloads" if is_workloads_plan(run_plan) else "cluster"
     lines = [
@@ -369,18 +397,19 @@ def _build_request(arguments: dict[str, Any]) -> PlanRequest:
 def bring_up(spec: Path, target: Target, verbose: bool = False) -> RunHandle:
     """Plan, approve and apply the bring-up of an emulated cluster, for `emulate up --cluster`."""
     from meshlab.provision.bringup import plan_bringup
+    from meshlab.provision.run.kept_versions import with_running_versions
 
-    topology = load_topology(spec)
+    topology = with_running_versions(load_topology(spec), target)
     return _execute_plan(plan_bringup(topology, target), topology, target, None, yes=True, verbose=verbose)
 
 
-def _build_plan_document(run_plan: Plan, rows: list[dict[str, Any]]) -> dict[str, Any]:
+def _build_plan_document(run_plan: Plan, rows: list[dict[str, Any]], *, is_preview: bool) -> dict[str, Any]:
     from meshlab.provision.state.approval import format_approval_phrase
 
     return {
         **_mask_access_urls(run_plan.to_dict()),
         "hash": run_plan.hash,
-        "approve": format_approval_phrase(run_plan),
+        "approve": None if is_preview else format_approval_phrase(run_plan),
         "last_copies": list(run_plan.last_copies),
         "revision_unchecked": run_plan.is_revision_unchecked,
         "unchecked": list(map(asdict, run_plan.unchecked)),
@@ -401,41 +430,32 @@ def _mask_access_urls(value: Any) -> Any:
 
 
 def _output_policies(
-    run_plan: Plan, topology: Topology, live_target: Target, folder: Path | None, as_json: bool
+    request: PlanRequest,
+    topology: Topology,
+    live_target: Target | None,
+    mode: Mode | None,
+    folder: Path | None,
+    *,
+    as_json: bool,
+    overwrite: bool,
 ) -> None:
+    from meshlab.live.target_lookup import target_for
     from meshlab.provision.export.policies import export_policies
 
-    files = export_policies(run_plan, topology, live_target.region, live_target.state)
+    if live_target is None:
+        files = export_policies(
+            request.preview(topology, mode), topology, target_for("live", topology).region
+        )
+    else:
+        run_plan = request.plan(topology, live_target, mode, compare_live=False)
+        files = export_policies(run_plan, topology, live_target.region, live_target.state)
     if folder is None:
         print_result(
             files, as_json, "\n".join(f"==> {name} <==\n{text}" for name, text in files.items()).rstrip()
         )
         return
-    for name, text in files.items():
-        write_output(folder / name, text)
+    add_files(folder, files, overwrite=overwrite)
     print_result(files, as_json, f"wrote {', '.join(str(folder / name) for name in files)}")
-
-
-def _format_approval_hint(run_plan: Plan, command: str, has_started: bool, is_refused: bool) -> list[str]:
-    from meshlab.provision.plan.data_loss import format_consent
-    from meshlab.provision.state.approval import format_approval_phrase
-
-    phrase = f"{format_approval_phrase(run_plan)} {format_consent(run_plan.last_copies)}".strip()
-    approved_command = f'{command} --approve "{phrase}"'
-    if is_refused:
-        next_action = f"continue: {command}" if has_started else "plan again"
-        override = format_approval_phrase(run_plan, "override")
-        return [
-            f"first remove the cause of the refusal, then {next_action}",
-            f'to risk quorum loss instead: {approved_command} --override "{override}"',
-        ]
-    if has_started:
-        return [f"to continue: {command}"]
-    if run_plan.changes:
-        return [f"to run it: {approved_command}"]
-    if any(step.declaration.probe_pods for step in run_plan if step.intent == "check"):
-        return [f"to verify with temporary probe pods: {approved_command}"]
-    return []
 
 
 def _execute_plan(
@@ -562,5 +582,4 @@ def _print_outcome(
     reminder = describe_outdated_backup(run_status.workspace) if run_status.workspace else ""
     document["outdated_backup"] = reminder or None
     print_result(document, as_json, "\n".join(pause_lines if run_status.open else done_lines))
-    if strict:
-        find_run_problems(run_status, run.results()).exit_if_any()
+    find_run_problems(run_status, run.results()).exit_if_any(strict=strict)

@@ -1,4 +1,4 @@
-"""Find the problems for which `status`, `plan`, `apply` and `destroy` fail with `--strict`."""
+"""Find the problems that set the exit code of `status`, `plan`, `apply` and `destroy`."""
 
 from __future__ import annotations
 
@@ -17,8 +17,11 @@ if TYPE_CHECKING:
 _UNCHECKED_REVISION = "the state's revision"
 
 
-def find_status_problems(report: ClusterStatus, topology: Topology) -> Problems:
-    """Return a cluster's current problems. Warnings about the future, such as a coming fork, do not count."""
+def find_status_problems(report: ClusterStatus, topology: Topology, *, check: bool) -> Problems:
+    """Return a cluster's current problems. Warnings about the future, such as a coming fork, do not count.
+
+    With `check`, a service that is down or cannot be read is a failure.
+    """
     problems = Problems()
     workloads = {workload.name for workload in (*topology.workloads, *topology.applications)}
     for name in report:
@@ -27,9 +30,12 @@ def find_status_problems(report: ClusterStatus, topology: Topology) -> Problems:
         is_in_order = name in workloads and name not in report.failing_services and state != "degraded"
         if state == "up" or is_in_order:
             continue
-        entries = problems.unchecked if state == "unknown" else problems.failed
+        if check and name in report.failing_services:
+            entries = problems.failed
+        else:
+            entries = problems.unchecked if state == "unknown" else problems.unhealthy
         entries.append(f"{name} ({state})")
-    problems.failed.extend(f"{group} (alarm)" for group in report.alarms)
+    problems.unhealthy.extend(f"{group} (alarm)" for group in report.alarms)
     problems.unchecked.extend(report.coverage_notes)
     if report.managed:
         _add_managed_problems(problems, report.managed)
@@ -43,9 +49,9 @@ def _add_managed_problems(problems: Problems, managed: ManagedState) -> None:
         if sync.is_synced:
             continue
         is_unread = sync.lag_s is None and sync.download is None and sync.state is ReplicaState.UNKNOWN
-        entries = problems.unchecked if is_unread else problems.failed
+        entries = problems.unchecked if is_unread else problems.unhealthy
         entries.append(f"{pod} ({sync.describe()})")
-    problems.failed.extend(_list_stopped_run(managed.run))
+    _add_stopped_run(problems, managed.run)
     if managed.state_problem or managed.is_revision_unchecked:
         problems.unchecked.append(_UNCHECKED_REVISION)
     # Without shared state, only the other computer's journal has the outcome of its run.
@@ -54,7 +60,9 @@ def _add_managed_problems(problems: Problems, managed: ManagedState) -> None:
         problems.unchecked.append("a run on another computer")
 
 
-def find_plan_problems(plan: Plan, refused_steps: Sequence[str], run: RunStatus | None) -> Problems:
+def find_plan_problems(
+    plan: Plan, refused_steps: Sequence[str], run: RunStatus | None, *, is_preview: bool
+) -> Problems:
     """Return why a plan may not run to its end. Changes are no problem. `run` is the cluster's latest run."""
     unchecked = [item.name for item in plan.unchecked]
     unchecked.extend(step.id for step in plan.unreachable_steps)
@@ -62,8 +70,16 @@ def find_plan_problems(plan: Plan, refused_steps: Sequence[str], run: RunStatus 
     unchecked.extend(step.id for step in plan if step.declaration.is_unchecked)
     if plan.is_revision_unchecked:
         unchecked.append(_UNCHECKED_REVISION)
-    failed = [*_list_stopped_run(run), *_list_unmet_waits(plan)]
-    return Problems(list(refused_steps), failed, list(dict.fromkeys(unchecked)))
+    problems = Problems(
+        refused=list(refused_steps),
+        unhealthy=_list_unmet_waits(plan),
+        unchecked=["the live cluster"] if is_preview else list(dict.fromkeys(unchecked)),
+    )
+    if run is None or run.plan.run == plan.run:
+        _add_stopped_run(problems, run)
+    elif _is_stopped(run):  # A rollback or a recovery follows a failed run, and has not failed itself.
+        problems.unhealthy.append(_name_run(run))
+    return problems
 
 
 def _list_unmet_waits(plan: Plan) -> list[str]:
@@ -85,8 +101,8 @@ def find_run_problems(run: RunStatus, results: Mapping[str, Mapping[str, Any]]) 
     if run.state != "done" and not is_at_stop_point:
         problems.failed.append(_name_run(run))
     for check in verify.list_checks(results.get(verify.VERIFY_STEP_ID, {})):
-        if check["status"] == "failed":
-            problems.failed.append(check["claim"])
+        if check["status"] == "failed":  # A required check would have failed the run.
+            problems.unhealthy.append(check["claim"])
         elif check["status"] == "not run":
             problems.unchecked.append(check["claim"])
     problems.unchecked.extend(item.name for item in run.plan.unchecked)
@@ -94,11 +110,18 @@ def find_run_problems(run: RunStatus, results: Mapping[str, Mapping[str, Any]]) 
     return problems
 
 
-def _list_stopped_run(run: RunStatus | None) -> list[str]:
-    """Name the run if it is unfinished and nothing advances it: it has failed, or is interrupted or paused."""
-    if run is None or not run.open or run.state == "running":
-        return []
-    return [_name_run(run)]
+def _is_stopped(run: RunStatus) -> bool:
+    """Return whether a run is unfinished and nothing advances it: it has failed, or is interrupted or paused."""
+    return run.open and run.state != "running"
+
+
+def _add_stopped_run(problems: Problems, run: RunStatus | None) -> None:
+    """Add a stopped run as a failure, unless an operator has paused it."""
+    if run is None or not _is_stopped(run):
+        return
+    is_paused = not run.outcome.final and (run.paused or run.held)
+    entries = problems.unhealthy if is_paused else problems.failed
+    entries.append(_name_run(run))
 
 
 def _name_run(run: RunStatus) -> str:

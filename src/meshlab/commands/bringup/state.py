@@ -25,7 +25,7 @@ def share(
         bool, typer.Option("--discard-local", help="if the two have diverged, continue from the bucket")
     ] = False,
     new_key: Annotated[
-        bool, typer.Option("--new-key", help="encrypt with a new data key, passphrase or KMS key")
+        bool, typer.Option("--new-key", help="replace the keys of the state and of future snapshots")
     ] = False,
     as_json: Json = False,
     kubeconfig: options.Kubeconfig = None,
@@ -53,17 +53,22 @@ def share(
             new_key=new_key,
             from_other_target=source is not None,
         )
-    assert live_target.state is not None
-    url = live_target.state.url
-    text = (
-        f"{url} now has {revision} of {topology.name}. Other operators need the spec, the target file and their"
-        " own credentials. The bucket also has the snapshots."
-    )
+    url = live_target.state.url if live_target.state else ""
+    text = f"{url or folder} now has {revision} of {topology.name}."
+    if url:
+        text += (
+            " Other operators need the spec, the target file and their own credentials. The bucket also has the"
+            " snapshots."
+        )
     for path in set(folder.glob("strongbox-*.bin")) - old_stores:
         text += f"\nThe bucket's keys replaced this computer's, which are kept in {path}."
-    if new_key:
+    if new_key and url:
         text += (
             "\nIt has a new data key: tell the other operators if the passphrase or the KMS key has changed."
+        )
+    if new_key:
+        text += (
+            "\nFuture snapshots have a new key. Run `meshlab apply` now, which gives it to the scheduled backups."
             "\nExported kubeconfigs, talosconfigs and Vault tokens stay valid. To revoke them, see"
             " docs/team.md#when-a-colleague-leaves."
         )

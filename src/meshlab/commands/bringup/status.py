@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.base.environment.extras import require_modules
+from meshlab.base.errors import InputError
 from meshlab.commands.bringup.options import select_target
 from meshlab.commands.bringup.problems import find_status_problems
-from meshlab.commands.bringup.request import PlanRequest
 from meshlab.commands.output import (
     Json,
     Spec,
@@ -29,8 +30,7 @@ from meshlab.commands.output import (
 from meshlab.commands.screen import MIN_ROWS, format_result
 from meshlab.commands.snapshot import FromCluster, Kubeconfig, read_state
 from meshlab.commands.strict import Strict
-from meshlab.model.environment.extras import require_modules
-from meshlab.model.errors import InputError
+from meshlab.provision.request import PlanRequest
 
 if TYPE_CHECKING:
     from meshlab.api.live.cluster_status import ClusterStatus
@@ -59,7 +59,10 @@ def status(
     ] = False,
     strict: Strict = False,
 ) -> None:
-    """Show the current run and the cluster's health. Example: `meshlab status cluster.yaml`"""
+    """Show the current run and the cluster's health. Example: `meshlab status cluster.yaml`
+
+    Exits with 1 if the last run has failed or was interrupted.
+    """
     from meshlab.api.live.assessment import TIMEOUT_S
     from meshlab.api.live.binding import Binding
     from meshlab.api.live.cluster_status import ClusterStatus
@@ -78,7 +81,7 @@ def status(
                 topology, snapshot, read_chain_state(topology, live_target, snapshot, TIMEOUT_S)
             )
             print_result(report.to_dict(), as_json, _format_status(report, next_command, verbose))
-            _exit_if_unhealthy(report, topology, check, strict)
+            find_status_problems(report, topology, check=check).exit_if_any(strict=strict)
             return
     require_modules("boto3", "grpc")
     if follow:
@@ -99,16 +102,7 @@ def status(
         )
     text = _format_status(report, next_command, verbose, notes=notes, opening=opening, closing=closing)
     print_result(report.to_dict(), as_json, text)
-    _exit_if_unhealthy(report, topology, check, strict)
-
-
-def _exit_if_unhealthy(report: ClusterStatus, topology: Topology, check: bool, strict: bool) -> None:
-    if check and report.failing_services:
-        failures = (f"{name} ({report[name].state})" for name in report.failing_services)
-        print_notice(f"check failed: {', '.join(failures)}")
-        raise typer.Exit(1)
-    if strict:
-        find_status_problems(report, topology).exit_if_any()
+    find_status_problems(report, topology, check=check).exit_if_any(strict=strict)
 
 
 def _format_runs(
@@ -161,13 +155,14 @@ def _format_resume_hint(
     """Suggest the command that resumes exactly this run, with the current spec or the copy saved at its start."""
     from meshlab.model.spec import load
     from meshlab.provision.plan.builder import CannotPlan, Mode
+    from meshlab.provision.run.kept_versions import with_running_versions
     from meshlab.provision.state.workspace import Workspace
 
     request = PlanRequest()
     mode: Mode = "omni" if plan.mode == "omni" else "direct"
     for file in (spec, Workspace.ensure(live_target, plan.cluster).run(plan.run).topology):
         with suppress(InputError, CannotPlan):  # the saved copy may no longer be a valid spec
-            topology = load(file)
+            topology = with_running_versions(load(file), live_target)
             request = PlanRequest.from_plan(plan, topology)
             if request.plan(topology, live_target, mode, compare_live=False).run == plan.run:
                 return f"to continue: {request.format_command(str(file), target)}{stop_options}"

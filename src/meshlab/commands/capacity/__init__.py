@@ -1,4 +1,4 @@
-"""Capacity-planning commands: availability, latency, capacity, cost, explore, report and site.
+"""Capacity-planning commands: availability, latency, capacity, cost, explore and report.
 
 `cost` is the shortest example. `inputs` and `search` define the shared options.
 """

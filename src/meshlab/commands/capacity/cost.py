@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from meshlab.base.errors import InputError
 from meshlab.commands.capacity.inputs import Growth, Prices, Usage
 from meshlab.commands.output import (
     Json,
@@ -21,7 +22,6 @@ from meshlab.commands.output import (
     table,
 )
 from meshlab.commands.screen import format_result
-from meshlab.model.errors import InputError
 
 
 def cost(
@@ -42,9 +42,9 @@ def cost(
 ) -> None:
     """Estimate the monthly cost, by item or namespace. Example: `meshlab cost cluster.yaml`"""
     from meshlab.api.analysis.cost import Cost
-    from meshlab.planning.inputs import with_inputs
-    from meshlab.planning.provenance import describe
-    from meshlab.planning.report.formatting import cost_item
+    from meshlab.capacity.inputs import with_inputs
+    from meshlab.capacity.provenance import describe
+    from meshlab.capacity.report.formatting import cost_item
 
     topology = with_inputs(load_topology(spec), prices=prices, growth=growth, usage=usage)
     session = None

@@ -11,6 +11,7 @@ from typing import Annotated, Any
 
 import typer
 
+from meshlab.base.errors import InputError
 from meshlab.commands.capacity.inputs import (
     Growth,
     Headers,
@@ -21,7 +22,7 @@ from meshlab.commands.capacity.inputs import (
     Usage,
     build_prometheus_client,
 )
-from meshlab.commands.capacity.search import Budget, ReferenceDate, parse_horizon
+from meshlab.commands.capacity.search import Budget, ReferenceDate, attach_inputs, parse_horizon
 from meshlab.commands.output import (
     Json,
     Samples,
@@ -31,13 +32,12 @@ from meshlab.commands.output import (
     ensure_writable,
     errors_as_options,
     load_topology,
+    open_output,
     parse_duration_option,
     print_result,
     progress_bar,
-    report_write_errors,
 )
 from meshlab.commands.screen import format_result
-from meshlab.model.errors import InputError
 
 
 def capacity(
@@ -69,8 +69,7 @@ def capacity(
 ) -> None:
     """Forecast when N+1 ends and what to order. Example: `meshlab capacity cluster.yaml --horizon 24mo`"""
     from meshlab.api.analysis.capacity import Capacity
-    from meshlab.planning.inputs import with_inputs
-    from meshlab.planning.reference_date import parse_date_option, today
+    from meshlab.model.reference_date import parse_date_option, today
 
     if more and not usage:
         raise InputError.single(
@@ -84,20 +83,13 @@ def capacity(
     horizon_s = parse_horizon(horizon)
     history_s = parse_duration_option("--history", history, "for example 90d")
     start = time.perf_counter()
-    topology = with_inputs(topology, prices=prices, growth=growth, requirements=requirements)
+    # The tables come first, so that measured rates replace their estimates.
+    topology = attach_inputs(topology, on, prices=prices, growth=growth, requirements=requirements)
     client = build_prometheus_client(prometheus, headers)
-    if usage or client or selector:
-        with progress_bar("reading usage") as progress:
-            files = [*(usage or ()), *(more or ())]
-            topology = with_inputs(
-                topology,
-                usage=files,
-                prometheus=client,
-                selector=selector,
-                history=history_s,
-                day=day,
-                progress=progress,
-            )
+    files = [*(usage or ()), *(more or ())]
+    topology = attach_inputs(
+        topology, on, usage=files, prometheus=client, selector=selector, history=history_s
+    )
     with errors_as_options(), progress_bar("forecasting") as progress:
         result = Capacity(
             topology,
@@ -113,8 +105,8 @@ def capacity(
         document = result.to_dict() | {"elapsed_s": time.perf_counter() - start}
     if plot:
         figure: Any = result.plot()
-        with report_write_errors(plot):
-            figure.savefig(plot, dpi=150)
+        with open_output(plot) as draft:
+            figure.savefig(draft, dpi=150)
     closing = []
     if result.coverage.missing and not document["advice"]:
         closing = ["Next: read the whole cluster with `meshlab init --from-cluster`."]

@@ -1,4 +1,4 @@
-"""Options that supply the user's tables and measurements; see `meshlab.planning.inputs.with_inputs`."""
+"""Options that supply the user's tables and measurements; see `meshlab.capacity.inputs.with_inputs`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from meshlab.model.errors import InputError
+from meshlab.base.errors import InputError
 
 if TYPE_CHECKING:
     from meshlab.prometheus import client

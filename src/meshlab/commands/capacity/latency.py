@@ -4,38 +4,37 @@ from __future__ import annotations
 
 import re
 import time
-from functools import partial
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from meshlab.base.errors import InputError
+from meshlab.base.units import humanize_duration
 from meshlab.commands.output import (
     Json,
-    Samples,
     Seed,
     Spec,
     Verbose,
     ensure_writable,
     errors_as_options,
     load_topology,
+    open_output,
     parse_duration_option,
     print_notice,
     print_result,
     progress_bar,
-    report_write_errors,
     show_activity,
     split_list_option,
     table,
 )
 from meshlab.commands.screen import format_result
-from meshlab.model.errors import InputError
-from meshlab.model.units import humanize_duration
 
 if TYPE_CHECKING:
     from meshlab.api.analysis.latency import Latencies, Payload, ScenarioLatency
     from meshlab.model import Estimate, RaftGroup, Topology
-    from meshlab.planning.latency import Choice, Latency, TunnelCost
+    from meshlab.simulate.latency import Choice, Latency, TunnelCost
 
 
 def latency(
@@ -75,7 +74,10 @@ def latency(
     plot: Annotated[
         Path | None, typer.Option("--plot", metavar="FILE", help="write a PNG, SVG or PDF chart")
     ] = None,
-    samples: Samples = 20_000,
+    samples: Annotated[
+        int | None,
+        typer.Option(min=100, help="number of Monte Carlo samples; default: 20000, or 4000 for a chain"),
+    ] = None,
     seed: Seed = 0,
     as_json: Json = False,
     verbose: Verbose = False,
@@ -84,15 +86,9 @@ def latency(
     ] = "",
 ) -> None:
     """Estimate request latency. Example: `meshlab latency cluster.yaml --request api-write`"""
-    from meshlab.api.analysis.latency import (
-        Latencies,
-        ScenarioLatency,
-        build_options,
-        resolve_origin,
-        resolve_request,
-    )
+    from meshlab.api.analysis.latency import Latencies, ScenarioLatency, build_query
     from meshlab.api.analysis.scenario_arguments import build_scenario
-    from meshlab.planning.latency import REQUESTS, choices, stretch_topology, tunnel_cost
+    from meshlab.simulate.latency import REQUESTS, choices, stretch_topology, tunnel_cost
 
     _check_plot_file(plot)
     original_topology = load_topology(spec)
@@ -113,22 +109,23 @@ def latency(
     with errors_as_options(
         fail="--without", payload="--payload", timeout="--timeout", simulate="--scenario", origin="--origin"
     ):
-        chosen_request = resolve_request(topology, endpoints, request or None)
-        options = build_options(
-            load,
-            _split_payload(payload),
-            timeout or None,
-            samples,
-            seed,
-            resolve_origin(topology, origin or None, chosen_request),
+        query = build_query(
+            topology,
+            endpoints,
+            request or None,
+            load=load,
+            payload=_split_payload(payload),
+            timeout=timeout or None,
+            origin=origin or None,
+            samples=samples,
+            seed=seed,
         )
         if scenario:
             with progress_bar("simulating") as update:
                 history = ScenarioLatency(
                     topology,
                     build_scenario(topology, scenario),
-                    chosen_request,
-                    options,
+                    query,
                     replicates=replicates,
                     fail=failed_names,
                     progress=lambda done, total: update(done, total, ""),
@@ -136,31 +133,11 @@ def latency(
             document = history.to_dict() | {"elapsed_s": time.perf_counter() - start}
             _print_answer(history, document, format_result(history, verbose=verbose), plot, as_json)
             return
-        estimate = partial(
-            Latencies,
-            endpoints=endpoints,
-            request=request or None,
-            load=load,
-            samples=samples,
-            seed=seed,
-            payload=_split_payload(payload),
-            timeout=timeout or None,
-            origin=origin or None,
-        )
         with show_activity("estimating latency"):
-            result = estimate(topology, fail=failed_names, relayed=relay)
+            result = Latencies(topology, query, failed_names, relayed=relay)
             has_overrides = bool(failed_names) or any(round_trips_s.values())
-            baseline = estimate(original_topology, fail=()).requests if has_overrides else ()
-            tunnel_costs = [
-                tunnel_cost(
-                    topology,
-                    chosen_request or answer.request,
-                    payload_bytes=options.payload_bytes,
-                    samples=samples,
-                    seed=seed,
-                )
-                for answer in result.requests
-            ]
+            baseline = Latencies(original_topology, query).requests if has_overrides else ()
+            tunnel_costs = [tunnel_cost(topology, question, query.options) for question in result.questions]
             timer_choices = [
                 (group, choices(topology, group, seed=seed) if round_trips_s["masters"] else ())
                 for group in topology.raft_groups
@@ -168,12 +145,12 @@ def latency(
             ]
     timer_reports = [_evaluate_timers(topology, group, candidates) for group, candidates in timer_choices]
     document = {
-        "load_per_s": options.load,
+        "load_per_s": query.options.load,
         "without": failed_names,
         "relayed": relay,
         "round_trips_s": round_trips_s,
         "requests": [
-            {**answer.to_dict(), "tunnel": tunnel.to_dict()}
+            {**answer.to_dict(), "tunnel": asdict(tunnel)}
             for answer, tunnel in zip(result.requests, tunnel_costs, strict=True)
         ],
         "before": [answer.to_dict() for answer in baseline],
@@ -182,14 +159,12 @@ def latency(
         "elapsed_s": time.perf_counter() - start,
     }
     timer_lines = []
-    if chosen_request is None or request in REQUESTS:
+    if query.request is None or request in REQUESTS:
         for (group, candidates), report in zip(timer_choices, timer_reports, strict=True):
-            if not verbose:
-                timer_lines.append(_summarize_timers(report, candidates))
-            elif candidates:
+            if verbose and candidates:
                 timer_lines.append(_format_timer_choices(group.name, candidates))
             else:
-                timer_lines.append(_format_timers(report))
+                timer_lines.append(_summarize_timers(report, candidates))
     text = _format_latencies(result, baseline, tunnel_costs, timer_lines, verbose)
     _print_answer(result, document, text, plot, as_json)
 
@@ -199,8 +174,8 @@ def _print_answer(
 ) -> None:
     if plot:
         figure: Any = result.plot()
-        with report_write_errors(plot):
-            figure.savefig(plot, dpi=150, format=plot.suffix[1:].lower())
+        with open_output(plot) as draft:
+            figure.savefig(draft, dpi=150, format=plot.suffix[1:].lower())
         print_notice(f"wrote {plot}")
     print_result(document, as_json, text)
 
@@ -228,15 +203,15 @@ def _parse_round_trip(option: str, text: str) -> float:
 
 
 def _evaluate_timers(topology: Topology, group: RaftGroup, candidates: tuple[Choice, ...]) -> dict[str, Any]:
-    from meshlab.planning.latency import recommend_timers, timers
+    from meshlab.simulate.latency import recommend_timers, timers
 
     current = timers(topology, group, group.heartbeat, group.election)
     recommended = timers(topology, group, *recommend_timers(topology, group))
     return {
         "group": group.name,
-        "now": current.to_dict(),
-        "advised": recommended.to_dict(),
-        "choices": [choice.to_dict() for choice in candidates],
+        "now": asdict(current),
+        "advised": asdict(recommended),
+        "choices": [asdict(choice) for choice in candidates],
     }
 
 
@@ -249,23 +224,6 @@ def _summarize_timers(report: dict[str, Any], candidates: tuple[Choice, ...]) ->
     if current == advised:
         return f"Keep {subject} at {current_text}."
     return f"Next: change {subject} from {current_text} to the recommended {advised_text}."
-
-
-def _format_timers(report: dict[str, Any]) -> str:
-    current = report["now"]
-    recommended = report["advised"]
-    timeouts = f"{_format_time(current['heartbeat'])} / {_format_time(current['election'])}"
-    failover = _format_time(current["failover"])
-    text = (
-        f"{report['group']} heartbeat / election timeout: {timeouts}; an election starts {failover}"
-        f" after the leader fails (mean), at most {current['false_elections']:.2g} spurious elections per day"
-    )
-    if (current["heartbeat"], current["election"]) == (recommended["heartbeat"], recommended["election"]):
-        return text + "; matches etcd's tuning guide"
-    return (
-        text + f"; etcd's tuning guide suggests {_format_time(recommended['heartbeat'])}"
-        f" / {_format_time(recommended['election'])}"
-    )
 
 
 def _format_timer_choices(group: str, candidates: tuple[Choice, ...]) -> str:
@@ -311,7 +269,7 @@ def _format_latencies(
             else ""
             for answer, tunnel in zip(result.requests, tunnels, strict=True)
         }
-    more = ["the WireGuard overhead" + (" and the failover times" if timer_lines else "")]
+    more = ["the WireGuard overhead"]
     return format_result(result, verbose=verbose, closing=timer_lines, extra_columns=columns, more=more)
 
 

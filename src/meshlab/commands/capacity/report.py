@@ -7,9 +7,11 @@ from typing import Annotated
 
 import typer
 
+from meshlab.base.environment.clock import today
 from meshlab.commands.capacity import inputs, search
 from meshlab.commands.output import (
     Json,
+    Overwrite,
     Samples,
     Seed,
     Spec,
@@ -21,7 +23,6 @@ from meshlab.commands.output import (
     progress_bar,
 )
 from meshlab.commands.screen import format_screen
-from meshlab.model.environment.clock import today
 from meshlab.views.terminal import MAX_NOTES
 
 
@@ -59,6 +60,7 @@ def report(
     headers: inputs.Headers = None,
     selector: inputs.Selector = "",
     verbose: Verbose = False,
+    overwrite: Overwrite = False,
 ) -> None:
     """Write a capacity plan with its sources. Example: `meshlab report cluster.yaml -o plan.html`
 
@@ -66,10 +68,10 @@ def report(
     """
     from meshlab.api import arguments
     from meshlab.api.analysis.report import CapacityReport
-    from meshlab.planning.latency.hops import replace_infinities
-    from meshlab.planning.reference_date import parse_date_option
-    from meshlab.planning.report import Signature
-    from meshlab.planning.report.text import format_summary
+    from meshlab.capacity.report import Signature
+    from meshlab.capacity.report.text import format_summary
+    from meshlab.model.reference_date import parse_date_option
+    from meshlab.simulate.paths.hops import replace_infinities
     from meshlab.views.plots.plan_files import check_output
 
     check_output(output)
@@ -121,6 +123,7 @@ def report(
             budget=budget,
             day=parse_date_option("--on", on),
             spec_name=spec.name,
+            overwrite=overwrite,
             signature=Signature(today(), author),
             progress=progress,
         )
@@ -132,8 +135,8 @@ def report(
         "answer": written_plan.answer,
         "risks": [risk.to_dict() for risk in written_plan.report.summary.risks],
         "promises": [replace_infinities(promise.to_dict()) for promise in result.group_promises],
-        "n_plus_one": result.sizing and result.sizing.to_dict(),
-        "schedule": result.schedule and result.schedule.to_dict(),
+        "n_plus_one": result.sizing.to_dict(),
+        "schedule": result.schedule.to_dict(),
     }
     summary = written_plan.report.summary
     lines = format_summary(summary, brief=not verbose)
@@ -147,7 +150,7 @@ def report(
 
 def _require_vary_for_limits(vary: list[str] | None, limits: dict[str, object]) -> None:
     """Reject design limits without ``--vary``, because they would have no effect."""
-    from meshlab.model.errors import InputError, Problem
+    from meshlab.base.errors import InputError, Problem
 
     passed_options = [option for option, value in limits.items() if value not in (None, [], "")]
     if passed_options and not vary:

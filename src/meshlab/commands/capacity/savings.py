@@ -42,7 +42,7 @@ def rightsize(
 ) -> None:
     """Recommend requests and fewer nodes. Example: `meshlab rightsize cluster.yaml`"""
     from meshlab.api.analysis.savings import Rightsizing
-    from meshlab.planning.reference_date import parse_date_option, today
+    from meshlab.model.reference_date import parse_date_option, today
 
     horizon_s = search.parse_horizon(horizon)
     topology = search.attach_inputs(
@@ -79,7 +79,7 @@ def headroom(
 ) -> None:
     """Count how many more replicas fit. Example: `meshlab headroom cluster.yaml`"""
     from meshlab.api.analysis.savings import ReplicaHeadroom
-    from meshlab.planning.reference_date import parse_date_option, today
+    from meshlab.model.reference_date import parse_date_option, today
 
     topology = search.attach_inputs(load_topology(spec), on, usage=usage)
     with progress_bar("adding replicas") as progress:

@@ -61,7 +61,7 @@ Load = Annotated[
 
 def parse_horizon(horizon: str) -> float:
     """Parse ``--horizon`` to seconds, raising `InputError` unless it is a positive duration."""
-    from meshlab.planning.reference_date import reject_mistyped_months
+    from meshlab.model.reference_date import reject_mistyped_months
 
     reject_mistyped_months("--horizon", horizon)
     return parse_duration_option("--horizon", horizon, "for example 24mo, 3y, 90d")
@@ -69,8 +69,8 @@ def parse_horizon(horizon: str) -> float:
 
 def attach_inputs(topology: Topology, reference_date: str, **inputs: Any) -> Topology:
     """Attach the tables and measurements that the command line names."""
-    from meshlab.planning.inputs import with_inputs
-    from meshlab.planning.reference_date import parse_date_option
+    from meshlab.capacity.inputs import with_inputs
+    from meshlab.model.reference_date import parse_date_option
 
     with progress_bar("reading inputs") as progress:
         return with_inputs(
@@ -93,7 +93,7 @@ def run_search(
     import time
 
     from meshlab.api.analysis.explore import search_designs
-    from meshlab.planning.reference_date import parse_date_option
+    from meshlab.model.reference_date import parse_date_option
 
     show = print_notice if log_progress else update_status_line
     last_printed = time.perf_counter()

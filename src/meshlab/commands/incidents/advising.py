@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.base.messages.suggestions import suggest_names
 from meshlab.commands.output import (
     Json,
     Spec,
@@ -21,7 +22,6 @@ from meshlab.commands.output import (
 )
 from meshlab.commands.screen import format_result
 from meshlab.model import InputError, Topology
-from meshlab.model.messages.suggestions import suggest_names
 
 if TYPE_CHECKING:
     from meshlab.incident.advise.condition import ClusterCondition
@@ -68,7 +68,7 @@ def advise(
     """Recommend recovery steps and actions to avoid. Example: `meshlab advise reference --down master-2`"""
     from meshlab.api import arguments
     from meshlab.api.analysis.advice import RecoveryOptions
-    from meshlab.api.analysis.failures import resolve_failure_targets
+    from meshlab.api.analysis.failures import SteadyState, resolve_failure_targets
     from meshlab.api.result import as_warnings
     from meshlab.commands.bringup.exact_commands import fill_in_commands
     from meshlab.incident.advise.condition import ClusterCondition
@@ -94,7 +94,8 @@ def advise(
             topology, target, parse_duration_option("--for", seconds, "for example 6s")
         )
         condition = condition.merge(observed_condition)
-    result = RecoveryOptions(topology, condition, as_warnings(caveats))
+    notes = (*as_warnings(caveats), *SteadyState(topology, condition.down).notes)
+    result = RecoveryOptions(topology, condition, notes)
     basis = [_format_condition(condition)] if incident or target else []
     if not (basis or condition.down or condition.states):
         basis = [

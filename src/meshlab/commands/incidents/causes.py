@@ -9,10 +9,13 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from meshlab.base.folders import recover_folder, write_document
+from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.commands.incidents.evidence import (
     At,
     Episode,
     Verbose,
+    open_masked,
     parse_selection_time,
     select_episode,
     temporary_folder,
@@ -20,16 +23,15 @@ from meshlab.commands.incidents.evidence import (
 from meshlab.commands.incidents.recording import CandidateProgress, format_diagnosis
 from meshlab.commands.output import (
     Json,
+    Overwrite,
     Seed,
     ensure_writable,
     load_topology,
     print_notice,
     print_result,
-    report_write_errors,
     show_activity,
 )
 from meshlab.model import InputError
-from meshlab.model.messages.sanitize import sanitize_text
 
 if TYPE_CHECKING:
     from meshlab.incident.record import Incident
@@ -63,6 +65,7 @@ def explain(
             "--design", metavar="SPEC", help="also replay and price this design in the report (repeatable)"
         ),
     ] = None,
+    overwrite: Overwrite = False,
 ) -> None:
     """Rank the likely causes of an incident. Example: `meshlab incident incident --report report.html`
 
@@ -79,6 +82,7 @@ def explain(
     from meshlab.incident.record import HEADER_FILE, SAMPLES_FILE, begin_recording
 
     ensure_writable(report)
+    recover_folder(folder)
     if folder.is_file() and (folder.suffix == ".zip" or is_zipfile(folder) or is_statement(folder)):
         time = parse_selection_time(at, episode)
         with temporary_folder() as store:
@@ -86,43 +90,70 @@ def explain(
                 [folder], store, topology=load_topology(spec) if spec else None, name=folder.name
             )
             summary = select_episode(analysis.summary, time, episode)
-            _explain_logs(analysis.incident, summary, report, seed, as_json, verbose, designs, links=False)
+            _explain_logs(
+                analysis.incident,
+                summary,
+                report,
+                seed=seed,
+                as_json=as_json,
+                verbose=verbose,
+                designs=designs,
+                overwrite=overwrite,
+                links=False,
+            )
         return
     if spec and not (folder / HEADER_FILE).exists() and (folder / SAMPLES_FILE).exists():
         begin_recording(folder, load_topology(spec), folder.name, {})
-    apply_changed_zones(folder)
-    incident = read_incident(folder)
-    if not incident.samples or any(edit.is_stated for edit in load_edits(folder)):
-        if spec:
-            print_notice(
-                "--spec is ignored here; pass it when importing: meshlab incident ingest PATH… --spec SPEC"
+    with open_masked(folder) as masked:
+        links = masked == folder
+        apply_changed_zones(masked, overwrite=overwrite)
+        incident = read_incident(masked, overwrite=overwrite)
+        if not incident.samples or any(edit.is_stated for edit in load_edits(masked)):
+            if spec:
+                print_notice(
+                    "--spec is ignored here; pass it when importing: meshlab incident ingest PATH… --spec SPEC"
+                )
+            log_summary = load_summary(masked)
+            assert log_summary is not None
+            summary = select_episode(log_summary, parse_selection_time(at, episode), episode)
+            _explain_logs(
+                incident,
+                summary,
+                report,
+                seed=seed,
+                as_json=as_json,
+                verbose=verbose,
+                designs=designs,
+                overwrite=overwrite,
+                links=links,
             )
-        log_summary = load_summary(folder)
-        assert log_summary is not None
-        summary = select_episode(log_summary, parse_selection_time(at, episode), episode)
-        _explain_logs(incident, summary, report, seed, as_json, verbose, designs)
-        return
-    if at or episode:
-        raise InputError.single(
-            "--at, --episode", "a recording is analysed as a whole", "use `meshlab triage FOLDER --at TIME`"
-        )
-    with CandidateProgress("candidates") as progress:
-        result = post_mortem(incident, seed=seed, progress=progress)
-    if report:
-        simulation = _add_designs(incident, result.summary, result.simulation, designs, seed)
-        _write_report(report, replace(result, simulation=simulation).report)
-    print_result(result.to_dict(), as_json, "" if as_json else format_diagnosis(result, every or verbose))
+            return
+        if at or episode:
+            raise InputError.single(
+                "--at, --episode",
+                "a recording is analysed as a whole",
+                "use `meshlab triage FOLDER --at TIME`",
+            )
+        with CandidateProgress("candidates") as progress:
+            result = post_mortem(incident, seed=seed, progress=progress)
+        if report:
+            simulation = _add_designs(incident, result.summary, result.simulation, designs, seed)
+            _write_report(
+                report, replace(result, simulation=simulation).report, overwrite=overwrite, links=links
+            )
+        print_result(result.to_dict(), as_json, "" if as_json else format_diagnosis(result, every or verbose))
 
 
 def _explain_logs(
     incident: Incident,
     summary: Summary,
     report: Path | None,
+    *,
     seed: int,
     as_json: bool,
     verbose: bool,
     designs: Sequence[Path] | None,
-    *,
+    overwrite: bool,
     links: bool = True,
 ) -> None:
     """Print the diagnosis of imported logs, and write their report.
@@ -150,7 +181,8 @@ def _explain_logs(
         from meshlab.incident.report.document import build_report
         from meshlab.incident.report.episode.facts import collect_facts
 
-        _write_report(report, build_report(collect_facts(incident, summary, simulation)), links=links)
+        document = build_report(collect_facts(incident, summary, simulation))
+        _write_report(report, document, overwrite=overwrite, links=links)
     print_triage(add_stated_requests(incident, summary), as_json, verbose, **extra_keys)
     if is_stated and not as_json:
         print(sanitize_text("\n".join(render_labelled("replay", [simulation.check.describe()]))))
@@ -179,13 +211,11 @@ def _add_designs(
     return simulation.with_counterfactuals(compared._list_simulated())
 
 
-def _write_report(file: Path, report: Report, *, links: bool = True) -> None:
+def _write_report(file: Path, report: Report, *, overwrite: bool, links: bool = True) -> None:
     """Write the HTML report and a Markdown copy next to it, each with its appendix."""
     from meshlab.views.plots.report_figures import render_report_files
 
     with show_activity("writing the report"):
         files = render_report_files(report, file, links=links)
-    for path, content in files.items():
-        with report_write_errors(path):
-            path.write_bytes(content.encode() if isinstance(content, str) else content)
+    write_document(files, overwrite=overwrite)
     print_notice(f"wrote {file} and {file.with_suffix('.md')}, each with an appendix")

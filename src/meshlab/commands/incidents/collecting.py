@@ -5,11 +5,17 @@ from __future__ import annotations
 import json
 import shlex
 from collections import defaultdict
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.base.environment.extras import require_modules
+from meshlab.base.errors import LiveError
+from meshlab.base.folders import hold_folder, stage_folder
+from meshlab.base.messages.sanitize import format_count, join_truncated
+from meshlab.base.units import humanize_bytes
 from meshlab.commands.capacity.inputs import Headers, Selector, build_prometheus_client
 from meshlab.commands.incidents.times import parse_time_option
 from meshlab.commands.output import (
@@ -17,7 +23,6 @@ from meshlab.commands.output import (
     Spec,
     TargetName,
     Verbose,
-    ensure_writable,
     load_topology,
     print_result,
     resolve_target,
@@ -25,10 +30,6 @@ from meshlab.commands.output import (
 )
 from meshlab.commands.screen import format_screen
 from meshlab.model import InputError
-from meshlab.model.environment.extras import require_modules
-from meshlab.model.errors import LiveError
-from meshlab.model.messages.sanitize import format_count, join_truncated
-from meshlab.model.units import humanize_bytes
 
 if TYPE_CHECKING:
     from meshlab.incident.collect.collection import CollectedEvidence
@@ -68,20 +69,20 @@ def collect(
     client = build_prometheus_client(prometheus, headers, selector)
     topology = load_topology(spec)
     live_target = resolve_target(target, topology)
-    if output.is_dir() and any(output.iterdir()):
-        hint = "choose a new directory"
-        raise InputError.single(
-            output, "directory is not empty; its files would be mistaken for evidence", hint
-        )
     require_modules("boto3", "grpc")
-    ensure_writable(output, folder=True)
-    with (
-        open_live_sources(
-            topology, live_target, start, prometheus=client or "", local_files=tuple(local_files or ())
-        ) as sources,
-        show_activity("collecting"),
-    ):
-        evidence = collect_evidence(sources, output)
+    with hold_folder(output):
+        if any(output.iterdir()):
+            message = "directory is not empty; its files would be mistaken for evidence"
+            raise InputError.single(output, message, "choose a new directory")
+        with (
+            open_live_sources(
+                topology, live_target, start, prometheus=client or "", local_files=tuple(local_files or ())
+            ) as sources,
+            show_activity("collecting"),
+            stage_folder(output) as stage,
+        ):
+            evidence = replace(collect_evidence(sources, stage.path), folder=output)
+            stage.commit()
     if not evidence.files:
         raise LiveError(f"nothing could be collected; see {output / MANIFEST} for the reasons")
     print_result(

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.commands.incidents.evidence import Episode, Folder
 from meshlab.commands.output import Json, errors_as_options, print_result
 from meshlab.model import InputError
-from meshlab.model.messages.sanitize import sanitize_text
 
 if TYPE_CHECKING:
     from meshlab.api.incidents.incident import Incident
@@ -52,7 +52,7 @@ def cause(
     """
     from meshlab.api.incidents.loading import load_incident
     from meshlab.incident.edits.model import UNCLASSIFIED
-    from meshlab.incident.edits.storage import save_edits
+    from meshlab.incident.edits.storage import EditsRead, save_edits
 
     is_stated = not (confirm is None and text is None and fault is None)
     is_unlinked = text is not None and fault == UNCLASSIFIED and not confirm
@@ -67,7 +67,7 @@ def cause(
         raise InputError.single("--reset", "cannot be combined with other edits", "run it on its own first")
     require_incident_folder(folder)
     if reset:
-        save_edits(folder, ())
+        save_edits(folder, (), EditsRead(), overwrite=True)
     reference = confirm or fault
     cause_option = "--text" if text is not None else "--confirm" if confirm else "--fault"
     options = {"cause": cause_option, "fault": "--confirm" if confirm else "--fault", "rank": "--reject"}

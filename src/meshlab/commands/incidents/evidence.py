@@ -9,6 +9,7 @@ import signal
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from datetime import datetime
 from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -16,12 +17,18 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.commands.incidents.times import parse_time_option, parse_time_window
-from meshlab.commands.output import Json, ensure_writable, load_topology, print_notice, progress_bar
+from meshlab.commands.output import (
+    Json,
+    Overwrite,
+    load_topology,
+    print_notice,
+    progress_bar,
+)
 from meshlab.commands.snapshot import FromCluster, Kubeconfig, Timeout, bind_context, parse_timeout
 from meshlab.commands.strict import Problems, Strict
 from meshlab.model import InputError
-from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.views.terminal import count_screen_lines
 
 if TYPE_CHECKING:
@@ -142,7 +149,10 @@ def triage(
         raise InputError.single("triage", "nothing to read", "pass files or folders, or --from-cluster")
     is_stored = len(sources) == 1 and sources[0].is_dir() and not options and from_cluster is None
     is_current = is_stored and not has_outdated_zones(sources[0])
-    summary = load_summary(sources[0]) if is_current and not propose else None
+    summary = None
+    if is_current and not propose:
+        with open_masked(sources[0]) as folder:
+            summary = load_summary(folder)
     if summary is None:
         with temporary_folder() as folder:
             if from_cluster is not None:
@@ -245,6 +255,15 @@ def temporary_folder() -> Iterator[Path]:
             signal.signal(signum, signal.SIG_DFL)
 
 
+@contextmanager
+def open_masked(folder: Path) -> Iterator[Path]:
+    """Yield an incident folder, or a temporary masked copy if an earlier release has left secrets in it."""
+    from meshlab.incident.remasking import mask_again
+
+    with temporary_folder() as scratch:
+        yield mask_again(folder, scratch)
+
+
 def ingest(
     paths: Paths,
     output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("incident"),
@@ -259,19 +278,25 @@ def ingest(
     as_json: Json = False,
     verbose: Verbose = False,
     baseline: Baseline = None,
+    overwrite: Overwrite = False,
 ) -> None:
-    """Import logs and support bundles into one timeline. Example: `meshlab incident ingest saved.zip`"""
+    """Import logs and support bundles into one timeline. Example: `meshlab incident ingest saved.zip`
+
+    If the output directory has an incident, the files are added to its evidence.
+    """
     from meshlab.commands.incidents.screen import print_triage
+    from meshlab.incident.collect.files.store import is_incident_folder
     from meshlab.incident.impact.assessment import add_stated_requests
     from meshlab.incident.pipeline import analyse_files
 
     options = _parse_ingest_options(spec, given, zone, year, since, until, rules) | _read_baseline(baseline)
     time = parse_selection_time(at)
-    ensure_writable(output, folder=True)
+    is_added = is_incident_folder(output)
     with _show_file_progress() as progress:
-        result = analyse_files(paths, output, at=time, progress=progress, **options)
+        result = analyse_files(paths, output, at=time, progress=progress, overwrite=overwrite, **options)
     summary = add_stated_requests(result.incident, select_episode(result.to_dict(), time))
-    closing = sanitize_text(f"the incident is in {output}: meshlab incident {output} --report report.html")
+    outcome = "added to the incident in" if is_added else "the incident is in"
+    closing = sanitize_text(f"{outcome} {output}: meshlab incident {output} --report report.html")
     print_triage(summary, as_json, verbose, reserved_lines=count_screen_lines(closing))
     if not as_json:
         print(closing)
@@ -285,6 +310,11 @@ def events(
 
     A line without a timestamp follows the preceding line of its file.
     """
+    with open_masked(folder) as masked:
+        _print_events(masked, as_json)
+
+
+def _print_events(folder: Path, as_json: bool) -> None:
     import json
 
     from meshlab.incident.pipeline import read_incident
@@ -297,7 +327,12 @@ def events(
         if as_json:
             print(json.dumps(event, ensure_ascii=False))
             continue
-        timestamp = (event["from"] or "").replace("T", " ").rstrip("Z")[:23]  # to milliseconds
+        timestamp = ""
+        if event["from"] and event["to"]:
+            earliest, latest = (datetime.fromisoformat(event[end]) for end in ("from", "to"))
+            timestamp = (
+                (earliest + (latest - earliest) / 2).isoformat(" ", "milliseconds").removesuffix("+00:00")
+            )
         print(
             sanitize_text(
                 f"{timestamp:23}  {event['component']:12}  {event['text']}  [{event['file']}:{event['line']}]"
@@ -306,7 +341,7 @@ def events(
 
 
 def _read_baseline(path: Path | None) -> dict[str, Any]:
-    from meshlab.model.snapshot.files import read_snapshot
+    from meshlab.importers.snapshot.files import read_snapshot
 
     return {"baseline": read_snapshot(path)} if path else {}
 

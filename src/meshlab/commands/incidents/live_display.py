@@ -16,9 +16,9 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.units import humanize_duration
 from meshlab.commands.output import table
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.model.units import humanize_duration
 from meshlab.views.terminal import format_for_terminal
 
 if TYPE_CHECKING:

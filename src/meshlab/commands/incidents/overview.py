@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from textwrap import wrap
 
+from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.commands.incidents.replicas import describe_log, describe_replicas, describe_services
 from meshlab.incident.detect.formatting import format_count, summarize_names
 from meshlab.incident.report.actions import list_advice_actions
@@ -28,7 +29,6 @@ from meshlab.incident.report.from_logs.summary import (
     selected,
 )
 from meshlab.incident.store.ingest import list_fruitless_files
-from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.views.terminal import get_terminal_width
 
 MAX_LINES, MAX_WIDTH = 25, 120
@@ -122,7 +122,7 @@ def _list_state(summary: Summary) -> Iterator[_Item]:
     unread = [text for text in unread if not text.endswith("is empty")]
     if unread:
         rest = f" (and {len(unread) - 1} more)" if len(unread) > 1 else ""
-        yield _Item("state", _shorten(Entry(f"not read: {unread[0]}{rest}")), 3)
+        yield _Item("state", _shorten(Entry(f"skipped or incomplete: {unread[0]}{rest}")), 3)
     if names := list_fruitless_files(summary):
         yield _Item("state", _shorten(Entry(f"nothing was understood in {summarize_names(names, 3)}")), 1)
 

@@ -7,9 +7,9 @@ import time
 from math import isinf
 from typing import TYPE_CHECKING, Self
 
+from meshlab.base.units import humanize_duration
 from meshlab.commands.output import print_notice, table, update_status_line
 from meshlab.commands.screen import format_screen
-from meshlab.model.units import humanize_duration
 from meshlab.views.terminal import SCREEN_LINES
 
 if TYPE_CHECKING:

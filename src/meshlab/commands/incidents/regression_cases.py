@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.base.messages.sanitize import format_count
 from meshlab.commands.incidents.evidence import Folder
-from meshlab.commands.output import Json, print_result, progress_bar, table
+from meshlab.commands.output import Json, Overwrite, print_result, progress_bar, table
 from meshlab.model import CheckFailed, InputError
-from meshlab.model.messages.sanitize import format_count
 
 if TYPE_CHECKING:
     from meshlab.incident.cases import CaseResult
@@ -24,6 +24,7 @@ def keep(
         typer.Option("--cause", metavar="KIND=PART", help="confirmed cause (repeatable), or `nothing`"),
     ],
     as_json: Json = False,
+    overwrite: Overwrite = False,
 ) -> None:
     """Save an incident and its confirmed cause as a regression case.
 
@@ -32,7 +33,9 @@ def keep(
     from meshlab.incident import cases
     from meshlab.incident.edits.model import parse_known_cause
 
-    evaluation, scenario = cases.save_case(folder, [parse_known_cause(cause) for cause in causes])
+    evaluation, scenario = cases.save_case(
+        folder, [parse_known_cause(cause) for cause in causes], overwrite=overwrite
+    )
     if evaluation.rank == 1:
         diagnosis = "The diagnosis ranks the confirmed cause first"
     else:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from textwrap import wrap
 from typing import Any
 
+from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.commands.incidents.overview import render_overview
 from meshlab.commands.incidents.replicas import (
     describe_log,
@@ -33,7 +34,6 @@ from meshlab.incident.report.from_logs.summary import (
     read,
     selected,
 )
-from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.views.terminal import format_for_terminal, get_terminal_width
 
 MAX_ENTRIES_PER_LABEL = 12

@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.base.environment.extras import require_modules, require_posix
 from meshlab.commands import ctrl_c
+from meshlab.commands.incidents.evidence import open_masked
 from meshlab.commands.output import ensure_writable, print_notice
 from meshlab.model import InputError
-from meshlab.model.environment.extras import require_modules, require_posix
 
 if TYPE_CHECKING:
     from meshlab.emulate.saved_cluster import SavedCluster
@@ -32,13 +33,14 @@ def serve(
     if output.exists() or output.is_symlink():
         raise InputError.single(output, "already exists and would be deleted on exit", "name a new file")
     ensure_writable(output)
-    incident = read_incident(folder)
-    if (folder / "sources.json").exists():
-        require_unchanged_sources(folder)
-    require_modules("aiohttp")
-    from meshlab.emulate.saved_cluster import SavedCluster
+    with open_masked(folder) as masked:
+        incident = read_incident(masked)
+        if (masked / "sources.json").exists():
+            require_unchanged_sources(masked)
+        require_modules("aiohttp")
+        from meshlab.emulate.saved_cluster import SavedCluster
 
-    ctrl_c.run(_serve_until_stopped(SavedCluster(incident), output, port))
+        ctrl_c.run(_serve_until_stopped(SavedCluster(incident), output, port))
 
 
 async def _serve_until_stopped(cluster: SavedCluster, output: Path, port: int) -> None:

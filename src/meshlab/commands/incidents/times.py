@@ -14,8 +14,8 @@ def parse_time_option(option: str, text: str, *, from_logs: bool = False) -> flo
     Set `from_logs` for a time that the user copies from meshlab's output. It may then omit the zone, which
     means UTC, and may lie in the future, because a machine's clock can be wrong.
     """
+    from meshlab.base.units import UnitError, parse_with_unit
     from meshlab.incident.parse.timestamps import parse_go_timestamp
-    from meshlab.model.units import UnitError, parse_with_unit
 
     hint = "for example 2h, 90m, or 2026-11-28T03:00:00Z"
     now = time.time()

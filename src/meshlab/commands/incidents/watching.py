@@ -9,6 +9,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.base.environment.extras import require_modules
+from meshlab.base.messages.sanitize import format_count, join_truncated
+from meshlab.base.units import humanize_duration
 from meshlab.commands.incidents.live_display import (
     LiveIncidentDisplay,
     build_final_change,
@@ -28,9 +31,6 @@ from meshlab.commands.output import (
     resolve_target,
 )
 from meshlab.commands.screen import format_screen
-from meshlab.model.environment.extras import require_modules
-from meshlab.model.messages.sanitize import format_count, join_truncated
-from meshlab.model.units import humanize_duration
 
 if TYPE_CHECKING:
     from meshlab.incident.collect.observe.observer import Progress

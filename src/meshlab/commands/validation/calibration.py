@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.base.errors import InputError
+from meshlab.base.messages.sanitize import format_count
 from meshlab.commands.output import (
     Json,
     Spec,
@@ -19,12 +21,10 @@ from meshlab.commands.output import (
 )
 from meshlab.commands.screen import format_screen
 from meshlab.commands.spec_output import format_spec, write_spec
-from meshlab.model.errors import InputError
-from meshlab.model.messages.sanitize import format_count
 
 if TYPE_CHECKING:
-    from meshlab.parameters import Parameter
-    from meshlab.parameters.calibration_file import FitEvidence
+    from meshlab.simulate.parameters import Parameter
+    from meshlab.simulate.parameters.calibration_file import FitEvidence
 
 
 def calibrate(
@@ -51,9 +51,9 @@ def calibrate(
 ) -> None:
     """Fit model parameters to measurements. Example: `meshlab calibrate cluster.yaml --from incident`"""
     from meshlab.commands.validation.evidence import load_measurements
-    from meshlab.parameters import Parameters
-    from meshlab.parameters.calibration.calibrate import apply_calibration
-    from meshlab.parameters.calibration.calibrate import calibrate as fit_parameters
+    from meshlab.simulate.parameters import Parameters
+    from meshlab.simulate.parameters.calibration.calibrate import apply_calibration
+    from meshlab.simulate.parameters.calibration.calibrate import calibrate as fit_parameters
 
     topology = load_topology(spec)
     if output is not None and output.suffix not in (".json", ".yaml", ".yml"):
@@ -120,7 +120,7 @@ def calibrate(
 
 def _format_previous_value(row: Parameter | None) -> str:
     """Format a parameter's median and its source's leading tag, such as ``[M]`` (measured) or ``[E]`` (estimated)."""
-    from meshlab.planning.provenance import describe
+    from meshlab.capacity.provenance import describe
 
     return "-" if row is None else f"{row.value.quantile(0.5):.4g} {describe(row.source[:3])}".strip()
 

@@ -8,15 +8,15 @@ from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model.errors import InputError
+from meshlab.base.errors import InputError
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
-    from meshlab.parameters.calibration.histories import RecordedTimeline
-    from meshlab.parameters.calibration.scrape import Scrape
-    from meshlab.parameters.calibration.steps import StepRun
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.state.records import Record
+    from meshlab.simulate.parameters.calibration.histories import RecordedTimeline
+    from meshlab.simulate.parameters.calibration.scrape import Scrape
+    from meshlab.simulate.parameters.calibration.steps import StepRun
 
 SCRAPE_SUFFIXES = (".prom", ".metrics", ".txt")
 
@@ -77,7 +77,7 @@ def load_measurements(sources: Iterable[str], topology: Topology) -> Calibration
 
 
 def _read_folder(folder: Path, topology: Topology, inputs: CalibrationInputs) -> None:
-    from meshlab.parameters.calibration.timeline_file import read_history
+    from meshlab.simulate.parameters.calibration.timeline_file import read_history
 
     if (folder / "incident.json").exists():
         metadata = _read_incident_metadata(folder / "incident.json")
@@ -103,7 +103,7 @@ def _read_folder(folder: Path, topology: Topology, inputs: CalibrationInputs) ->
 
 def _read_incident_metadata(path: Path) -> dict[str, Any]:
     """Return the ``about`` section of an incident record. For a recording, it includes the timing profile."""
-    from meshlab.model.parsing import read_json
+    from meshlab.base.parsing import read_json
 
     data = read_json(path)
     metadata = data.get("about", {}) if isinstance(data, dict) else None
@@ -124,7 +124,7 @@ def _record_profile(profile: str, name: str, inputs: CalibrationInputs) -> None:
 
 
 def _read_file(path: Path, topology: Topology, inputs: CalibrationInputs) -> None:
-    from meshlab.parameters.calibration.timeline_file import read_history
+    from meshlab.simulate.parameters.calibration.timeline_file import read_history
 
     if path.suffix == ".json":
         inputs.histories.append(read_history(path))
@@ -133,7 +133,7 @@ def _read_file(path: Path, topology: Topology, inputs: CalibrationInputs) -> Non
 
 
 def _read_metrics(path: Path, topology: Topology, inputs: CalibrationInputs, machine: str) -> None:
-    from meshlab.parameters.calibration.scrape import read_scrape
+    from meshlab.simulate.parameters.calibration.scrape import read_scrape
 
     if not machine:
         # Longest first, so that worker-10.prom does not match worker-1.
@@ -161,11 +161,11 @@ def _subtract_scrapes(scrapes: Iterable[Scrape]) -> Iterator[Scrape]:
 
 def _read_run(folder: Path, topology: Topology, inputs: CalibrationInputs) -> None:
     """Read the executed timeline and the step durations from a run's journal."""
-    from meshlab.parameters.calibration.histories import RecordedTimeline
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.run.timelines import build_executed_timeline
     from meshlab.provision.state.journal import Journal
     from meshlab.provision.state.workspace import RunDirectory
+    from meshlab.simulate.parameters.calibration.histories import RecordedTimeline
 
     directory = RunDirectory(folder)
     plan = Plan.load(directory.plan)
@@ -187,8 +187,8 @@ def extract_step_runs(plan: Plan, records: Iterable[Record], file: str) -> Itera
     Such a step has exactly one start ("intent") record and one result. Other steps would distort the durations:
     one whose resource already existed was not executed, and one that was retried took longer than usual.
     """
-    from meshlab.parameters.calibration.steps import StepRun
     from meshlab.provision.state.records import RecordKind
+    from meshlab.simulate.parameters.calibration.steps import StepRun
 
     steps = {step.id: step for step in plan}
     records_by_step: dict[str, list[Record]] = {}

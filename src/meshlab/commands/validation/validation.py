@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from meshlab.base.environment.extras import require_posix
 from meshlab.commands import ctrl_c
 from meshlab.commands.output import (
     Json,
@@ -22,7 +23,6 @@ from meshlab.commands.output import (
     write_output,
 )
 from meshlab.commands.screen import format_screen
-from meshlab.model.environment.extras import require_posix
 
 if TYPE_CHECKING:
     from meshlab.validation.experiment import Experiment

@@ -186,29 +186,6 @@ class AwsCloud:
         if self._external_backend is None:
             await self._backend.stop()
 
-    def fail_zone(self, zone: str) -> list[str]:
-        """Simulate a zone outage: status checks fail and launches find no capacity.
-
-        Return the IDs of the affected instances.
-        """
-        self._instances.impaired_zones.add(zone)
-        self.faults.exhaust_capacity(zone)
-        active_states = ("pending", "running", "stopping", "stopped")
-        return [
-            instance.id
-            for instance in self._instances.all()
-            if instance.zone == zone and self._instances.state(instance.id) in active_states
-        ]
-
-    def restore_zone(self, zone: str) -> None:
-        """Undo :meth:`fail_zone`."""
-        self._instances.impaired_zones.discard(zone)
-        self.faults.restore_capacity(zone)
-
-    def impair(self, instance_id: str, impaired: bool = True) -> None:
-        """Set whether an instance fails its status checks."""
-        self._instances.impair(instance_id, impaired)
-
     async def _serve(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web
 

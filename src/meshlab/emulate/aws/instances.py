@@ -81,8 +81,6 @@ class _InstanceRecord:
     reason: str = ""
     impaired: bool = False
     stopped_in_moto: bool = False
-    events: list[dict[str, Any]] = field(default_factory=list)
-    """Scheduled EC2 events, such as a retirement."""
     task: asyncio.Task[None] | None = None
     """The timer of the pending state transition, if any."""
 
@@ -112,7 +110,6 @@ class InstanceManager:
         self._now = clock
         self._sleep = sleep
         self._records: dict[str, _InstanceRecord] = {}
-        self.impaired_zones: set[str] = set()
         self.hook_errors: list[str] = []
 
     def __contains__(self, instance_id: str) -> bool:
@@ -197,26 +194,6 @@ class InstanceManager:
         self._require_state([instance_id], tuple(STATE_CODES), "impaired")
         self._records[instance_id].impaired = impaired
 
-    def schedule_event(
-        self,
-        instance_id: str,
-        code: str,
-        not_before: datetime,
-        not_after: datetime | None = None,
-        text: str = "",
-    ) -> None:
-        """Add a scheduled event, such as instance-reboot, system-maintenance or instance-retirement."""
-        self._require_state([instance_id], tuple(STATE_CODES), "scheduled")
-        event: dict[str, Any] = {
-            "InstanceEventId": f"instance-event-{len(self._records[instance_id].events):017x}",
-            "Code": code,
-            "Description": text or f"Scheduled {code}",
-            "NotBefore": not_before.astimezone(UTC),
-        }
-        if not_after is not None:
-            event["NotAfter"] = not_after.astimezone(UTC)
-        self._records[instance_id].events.append(event)
-
     def overlay_state(self, row: dict[str, Any]) -> dict[str, Any]:
         """Write the tracked state into an instance of a DescribeInstances or RunInstances result."""
         record = self._records.get(row.get("InstanceId", ""))
@@ -264,7 +241,7 @@ class InstanceManager:
     def _describe_status(self, record: _InstanceRecord) -> dict[str, Any]:
         if record.state != "running":
             status = "not-applicable"
-        elif record.impaired or record.instance.zone in self.impaired_zones:
+        elif record.impaired:
             status = "impaired"
         elif self._now() - record.state_changed_at < self._timings.status_s:
             status = "initializing"
@@ -280,7 +257,7 @@ class InstanceManager:
             "InstanceState": {"Code": STATE_CODES[record.state], "Name": record.state},
             "InstanceStatus": summary,
             "SystemStatus": dict(summary),
-            "Events": list(record.events),
+            "Events": [],
         }
 
     async def close(self) -> None:
@@ -424,7 +401,7 @@ def _matches_filter(row: Mapping[str, Any], name: str, values: list[str]) -> boo
         "instance-state-code": lambda: [str(row["InstanceState"]["Code"])],
         "instance-status.status": lambda: [row["InstanceStatus"]["Status"]],
         "system-status.status": lambda: [row["SystemStatus"]["Status"]],
-        "event.code": lambda: [event["Code"] for event in row["Events"]],
+        "event.code": lambda: [],  # No event is ever scheduled.
     }
     if name not in getters:
         raise AwsFault("InvalidParameterValue", f"The filter '{name}' is invalid")

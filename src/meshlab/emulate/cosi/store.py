@@ -18,7 +18,7 @@ from google.protobuf.json_format import MessageToDict
 from meshlab.emulate.cosi.yaml import render_literal_block, render_spec_yaml
 from meshlab.live import yaml_text
 from meshlab.live._generated import cosi_meta_pb2, cosi_resource_pb2
-from meshlab.live.talos.resources import MACHINE_CONFIG, STATIC_POD, STATIC_POD_STATUS, ResourceType
+from meshlab.live.talos.resources import MACHINE_CONFIG, MANIFEST, STATIC_POD, STATIC_POD_STATUS, ResourceType
 
 pb: Any = cosi_resource_pb2
 meta_pb: Any = cosi_meta_pb2
@@ -216,6 +216,8 @@ def _render_talos_yaml(kind: ResourceType, spec: Any) -> str:
         return render_definition_yaml(spec)
     if kind.name == MACHINE_CONFIG.name:
         return render_literal_block(spec.yaml_marshalled.decode())
+    if kind.name == MANIFEST.name:
+        return yaml_text.dump([MessageToDict(item.object) for item in spec.items])
     if kind.name == STATIC_POD.name:
         return yaml_text.dump(MessageToDict(spec.pod))
     if kind.name == STATIC_POD_STATUS.name:

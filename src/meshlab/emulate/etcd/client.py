@@ -18,18 +18,14 @@ from meshlab.emulate.etcd.wire import (
     Alarm,
     Compacted,
     Compare,
-    DeleteResponse,
     EtcdError,
     EtcdMemberInfo,
     EtcdStatusResponse,
     EtcdUnavailable,
-    KeyValue,
     Op,
-    PutResponse,
     RangeResult,
     TxnResult,
     WatchBatch,
-    WatchEvent,
     build_error,
     encode_key_range,
     encode_put,
@@ -46,22 +42,14 @@ if TYPE_CHECKING:
     import aiohttp
 
 __all__ = [
-    "Alarm",
     "Compacted",
     "Compare",
-    "DeleteResponse",
     "EtcdClient",
     "EtcdError",
-    "EtcdMemberInfo",
-    "EtcdStatusResponse",
     "EtcdUnavailable",
-    "KeyValue",
     "Op",
-    "PutResponse",
     "RangeResult",
-    "TxnResult",
     "WatchBatch",
-    "WatchEvent",
     "prefix_end",
 ]
 
@@ -300,10 +288,6 @@ class EtcdClient:
     async def lease_grant(self, ttl_s: int) -> int:
         """Create a lease with the given TTL and return its ID."""
         return int((await self._call("/v3/lease/grant", {"TTL": str(ttl_s)}))["ID"])
-
-    async def lease_revoke(self, lease: int) -> None:
-        """Revoke a lease and delete its keys."""
-        await self._call("/v3/lease/revoke", {"ID": str(lease)})
 
     async def member_list(self) -> list[EtcdMemberInfo]:
         """Return the members sorted by ID. The read is linearizable and fails immediately without a leader."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+from meshlab.base.errors import LiveError
 from meshlab.emulate.processes import binaries
-from meshlab.model.errors import LiveError
 
 
 async def restore(snapshot: Path, data_dir: Path, name: str, peer_url: str, *, skip_hash_check: bool) -> None:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from meshlab.base.messages.suggestions import suggest_names
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.model import InputError
-from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.spec import reference
 
 

@@ -73,17 +73,7 @@ def build_bootstrap_manifests(config: ConfigView) -> list[Object]:
             "kube-proxy", _resolve_image(config, "cluster.proxy.image", "kube-proxy"), **_DAEMON_POD_FIELDS
         )
         objects += _build_workload("DaemonSet", "kube-proxy", pod)
-    if get_cni_name(config) == "flannel":
-        pod = _build_pod_spec(
-            "kube-flannel", _FLANNEL_IMAGE, **_DAEMON_POD_FIELDS, priorityClassName="system-node-critical"
-        )
-        extra_args = config.get_value("cluster.network.cni.flannel.extraArgs") or ()
-        pod["containers"][0]["args"] = ["--ip-masq", "--kube-subnet-mgr", *extra_args]
-        if config.get_value(NETWORK_POLICIES_KEY):
-            pod["containers"] += _build_pod_spec("kube-network-policies", _NETWORK_POLICIES_IMAGE)[
-                "containers"
-            ]
-        objects += _build_workload("DaemonSet", "flannel", pod)
+    objects += build_flannel_objects(config)
     if not config.get_value("cluster.coreDNS.disabled"):
         control_plane_toleration = {
             "key": "node-role.kubernetes.io/control-plane",
@@ -97,6 +87,20 @@ def build_bootstrap_manifests(config: ConfigView) -> list[Object]:
         )
         objects += _build_workload("Deployment", "kube-dns", pod, replicas=2)
     return [*objects, *_read_inline_manifests(config)]
+
+
+def build_flannel_objects(config: ConfigView) -> list[Object]:
+    """Build the objects of the manifest ``05-flannel``; none with another CNI."""
+    if get_cni_name(config) != "flannel":
+        return []
+    pod = _build_pod_spec(
+        "kube-flannel", _FLANNEL_IMAGE, **_DAEMON_POD_FIELDS, priorityClassName="system-node-critical"
+    )
+    extra_args = config.get_value("cluster.network.cni.flannel.extraArgs") or ()
+    pod["containers"][0]["args"] = ["--ip-masq", "--kube-subnet-mgr", *extra_args]
+    if config.get_value(NETWORK_POLICIES_KEY):
+        pod["containers"] += _build_pod_spec("kube-network-policies", _NETWORK_POLICIES_IMAGE)["containers"]
+    return _build_workload("DaemonSet", "flannel", pod)
 
 
 def _read_inline_manifests(config: ConfigView) -> list[Object]:

@@ -68,10 +68,8 @@ class DiscoveryService:
         """Begin an outage. Calls fail until :meth:`start`."""
         self.up = False
 
-    def start(self, *, forget: bool = False) -> None:
-        """End the outage. With ``forget``, drop all entries, as after a long outage."""
-        if forget:
-            self._entries.clear()
+    def start(self) -> None:
+        """End the outage."""
         self.up = True
         for cluster_id in {cluster_id for cluster_id, _ in self._listeners.values()}:
             self._notify(cluster_id)

@@ -15,14 +15,14 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any
 
+from meshlab.base.errors import LiveError
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.links import DirectedLink, LinkPolicy
 from meshlab.emulate.network.relays import Flow, Relay
 from meshlab.emulate.network.sockets import Listener
 from meshlab.emulate.network.sources import find_client_pid
-from meshlab.model.errors import LiveError
 
-__all__ = ["OUTSIDE", "ConnectionAttempt", "Fabric", "Flow", "LinkPolicy", "PortTaken", "Traffic"]
+__all__ = ["OUTSIDE", "ConnectionAttempt", "Fabric", "LinkPolicy", "PortTaken", "Traffic"]
 
 OUTSIDE = "outside"
 """The source name for connections from the user's programs, as opposed to emulated machines."""

@@ -2,6 +2,7 @@
 
 Source: siderolabs/omni v1.10.4, ``runtime/omni/state_access.go``, ``runtime/omni/virtual/state.go``,
 ``grpc/management.go``, ``grpc/serviceaccount.go`` and ``grpc/router/talos_backend.go``. No access policies.
+From v1.14.0, an Operator manages join tokens (``internal/pkg/authz``).
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from typing import Any
 from meshlab.emulate.talos.api import roles as talos_roles
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.live.omni import resources as types
+from meshlab.review.compatibility import Version
 
 _MANAGEMENT_METHOD_ROLES = {
     "ValidateConfig": "None",
@@ -20,7 +22,7 @@ _MANAGEMENT_METHOD_ROLES = {
     "GetMachineJoinConfig": "Reader",
     "Kubeconfig": "Operator",
 }
-"""Join tokens, service accounts and the audit log need Admin."""
+"""Service accounts and the audit log need Admin."""
 _TYPES_READABLE_BY_ANY_ROLE = {
     kind.name
     for kind in (
@@ -34,14 +36,18 @@ _TYPES_READABLE_BY_ANY_ROLE = {
 _PERMISSIONS = {
     "Reader": ("can_read_clusters", "can_read_machines", "can_read_join_tokens"),
     "Operator": ("can_create_clusters", "can_remove_machines", "can_access_maintenance_nodes"),
-    "Admin": ("can_manage_users", "can_manage_join_tokens"),
+    "Admin": ("can_manage_users",),
 }
 
 
-def authorize(role: str, path: str, request: Any, metadata: Mapping[str, list[str]]) -> None:
+def authorize(
+    role: str, path: str, request: Any, metadata: Mapping[str, list[str]], release: Version
+) -> None:
     """Raise a ``PERMISSION_DENIED`` fault unless the role may make the call."""
     _, service, method = path.split("/")
-    if service == "management.ManagementService":
+    if method == "CreateJoinToken":
+        required_role = _get_join_token_role(release)
+    elif service == "management.ManagementService":
         required_role = (
             role
             if (method, role) == ("ReadAuditLog", "Auditor")
@@ -62,14 +68,19 @@ def authorize(role: str, path: str, request: Any, metadata: Mapping[str, list[st
         raise TalosRpcError("PERMISSION_DENIED", f'unauthorized: insufficient role: "{role}"')
 
 
-def build_permissions(role: str) -> Any:
+def build_permissions(role: str, release: Version) -> Any:
     """Return the ``Permissions`` spec that a caller with this role sees."""
     permissions = {
         name: _is_role_sufficient(role, required_role)
         for required_role, names in _PERMISSIONS.items()
         for name in names
     }
+    permissions["can_manage_join_tokens"] = _is_role_sufficient(role, _get_join_token_role(release))
     return types.PERMISSIONS.spec_class(**permissions, can_read_audit_log=role in ("Auditor", "Admin"))
+
+
+def _get_join_token_role(release: Version) -> str:
+    return "Operator" if release >= (1, 14) else "Admin"
 
 
 def _is_role_sufficient(role: str, required_role: str) -> bool:

@@ -32,7 +32,7 @@ from meshlab.emulate.omni.middleware import get_metadata, wrap_service
 from meshlab.emulate.omni.resource_types import RESOURCE_TYPES
 from meshlab.emulate.omni.state import StateService
 from meshlab.emulate.omni.talos_proxy import TalosProxy
-from meshlab.emulate.omni.versions import DEFAULT_OMNI_VERSION, iter_supported_versions
+from meshlab.emulate.omni.versions import DEFAULT_OMNI_VERSION, iter_supported_versions, read_release
 from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.environment import Site
@@ -215,7 +215,9 @@ class Omni:
             identity = verify(path, metadata, self.accounts.keys)
         except InvalidSignature as error:
             raise TalosRpcError("UNAUTHENTICATED", str(error)) from None
-        authorize(self.accounts.roles[identity], path, request, get_metadata(context))
+        authorize(
+            self.accounts.roles[identity], path, request, get_metadata(context), read_release(self.store)
+        )
         return identity
 
 

@@ -20,6 +20,7 @@ from meshlab.emulate.omni.validation import (
     require_unused,
     validate_resource,
 )
+from meshlab.emulate.omni.versions import read_release
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.live._generated import cosi_resource_pb2
 from meshlab.live.omni import resources as types
@@ -79,7 +80,8 @@ class StateService:
             self._store.put(
                 types.CURRENT_USER, "current", types.CURRENT_USER.spec_class(identity=identity, role=role)
             )
-            self._store.put(types.PERMISSIONS, "permissions", build_permissions(role))
+            permissions = build_permissions(role, read_release(self._store))
+            self._store.put(types.PERMISSIONS, "permissions", permissions)
 
     async def Get(self, request: Any, context: Any, identity: str) -> Any:
         if (metadata := get_metadata(context)).get("runtime") == ["Talos"]:

@@ -12,10 +12,11 @@ from typing import Any
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.image_catalog import EXTENSIONS
 from meshlab.emulate.omni.machine_classes import find_version_conflict, is_valid_selector
-from meshlab.emulate.omni.versions import is_supported_upgrade
+from meshlab.emulate.omni.versions import is_supported_upgrade, read_release
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.live import yaml_text
 from meshlab.live.omni import resources as types
+from meshlab.live.talos.config_layout.key_paths import read_path
 from meshlab.review.compatibility import parse_version
 
 FORBIDDEN_PATCH_FIELDS = (
@@ -67,13 +68,19 @@ def validate_resource(store: ResourceStore, kind: Any, resource: Any) -> None:
         raise TalosRpcError("INVALID_ARGUMENT", f"failed to validate: {'; '.join(problems)}")
 
 
-def _is_locked(store: ResourceStore, cluster: str) -> bool:
+def is_cluster_locked(store: ResourceStore, cluster: str) -> bool:
     resource = store.get(types.CLUSTER, cluster)
     return resource is not None and types.ANNOTATION_CLUSTER_LOCKED in resource.metadata.annotations
 
 
+def is_machine_locked(store: ResourceStore, uuid: str) -> bool:
+    """Return whether a lock holds back the config changes and upgrades of a worker."""
+    node = store.get(types.MACHINE_SET_NODE, uuid)
+    return node is not None and types.ANNOTATION_LOCKED in node.metadata.annotations
+
+
 def _check_cluster_lock(store: ResourceStore, kind: Any, metadata: Any) -> Iterator[str]:
-    """Like Omni (commit b1ea5df2), accept config patches and an update that removes the lock."""
+    """Like Omni (commit b1ea5df2), accept config patches and an update that sets or removes the lock."""
     if kind is types.CLUSTER:
         cluster = metadata.id
         is_subject_to_lock = types.ANNOTATION_CLUSTER_LOCKED in metadata.annotations
@@ -81,7 +88,7 @@ def _check_cluster_lock(store: ResourceStore, kind: Any, metadata: Any) -> Itera
         is_new_set = kind is types.MACHINE_SET and store.get(kind, metadata.id) is None
         cluster = metadata.labels.get(types.LABEL_CLUSTER, "")
         is_subject_to_lock = is_new_set or kind is types.MACHINE_SET_NODE
-    if is_subject_to_lock and _is_locked(store, cluster):
+    if is_subject_to_lock and is_cluster_locked(store, cluster):
         yield f'writing "{metadata.id}" is not allowed: the cluster "{cluster}" is locked'
 
 
@@ -91,7 +98,7 @@ def require_unlocked(store: ResourceStore, kind: Any, metadata: Any) -> None:
         return
     cluster = metadata.id if kind is types.CLUSTER else metadata.labels.get(types.LABEL_CLUSTER, "")
     refusal = "failed to validate: deletion is not allowed"
-    if _is_locked(store, cluster):
+    if is_cluster_locked(store, cluster):
         raise TalosRpcError("INVALID_ARGUMENT", f'{refusal}: the cluster "{cluster}" is locked')
     if types.ANNOTATION_LOCKED in metadata.annotations:
         raise TalosRpcError("INVALID_ARGUMENT", f"{refusal}: machine set node is locked")
@@ -134,6 +141,12 @@ def _check_cluster(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[s
         return
     if parse_version(spec.talos_version)[:2] < parse_version(current_spec.talos_version)[:2]:
         yield f'downgrading from version "{current_spec.talos_version}" to "{spec.talos_version}" is not supported'
+    if spec.features.disk_encryption != current_spec.features.disk_encryption:
+        yield "updating disk encryption settings is not allowed"
+    changes_talos = spec.talos_version != current_spec.talos_version
+    changes_kubernetes = spec.kubernetes_version != current_spec.kubernetes_version
+    if changes_talos and changes_kubernetes and read_release(store) >= (1, 13):  # v1.13.0 ``version.go``
+        yield "the Talos and Kubernetes versions cannot be updated at the same time"
     upgrade = store.spec(types.KUBERNETES_UPGRADE_STATUS, metadata.id)
     is_revert = upgrade is not None and upgrade.last_upgrade_version == spec.kubernetes_version
     if not is_revert and not is_supported_upgrade(current_spec.kubernetes_version, spec.kubernetes_version):
@@ -219,7 +232,7 @@ def _check_config_patch(store: ResourceStore, metadata: Any, spec: Any) -> Itera
             else FORBIDDEN_PATCH_FIELDS
         )
         for field in forbidden_fields:
-            if _get_path(document, field) is not None:
+            if read_path(document, field) is not None:
                 yield f'overriding "{field}" is not allowed in the config patch'
 
 
@@ -230,7 +243,7 @@ def _is_safe_before_install(document: Mapping[str, Any]) -> bool:
     until there is one (v1.13.9 ``controllers/block/internal/volumes/volumes.go``).
     """
     if document["kind"] == "UserVolumeConfig":
-        return "system_disk" in str(_get_path(document, "provisioning.diskSelector.match"))
+        return "system_disk" in str(read_path(document, "provisioning.diskSelector.match"))
     if document["kind"] == "VolumeConfig":  # system volumes are created after installation
         return True
     if document["kind"] == "NetworkRuleConfig":  # Omni connects through SideroLink, which is never filtered
@@ -262,12 +275,6 @@ def _check_extensions(store: ResourceStore, metadata: Any, spec: Any) -> Iterato
     for number, name in enumerate(spec.extensions):
         if name.removeprefix("siderolabs/") not in EXTENSIONS:
             yield f'extension "{name}" (entry {number}) is not available'
-
-
-def _get_path(document: Any, path: str) -> Any:
-    for part in path.split("."):
-        document = document.get(part) if isinstance(document, Mapping) else None
-    return document
 
 
 _CHECKS = {

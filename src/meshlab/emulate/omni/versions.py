@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.image_catalog import list_releases
+from meshlab.live.omni import resources as types
 from meshlab.live.talos.config_schema.minors import MINORS, explain_version_mismatch
 from meshlab.model.components.settings import Versions
 from meshlab.review.compatibility import Version, format_version, load_compatibility_ranges, parse_version
@@ -20,6 +22,11 @@ def select_omni_version(versions: Versions) -> str:
     if required <= parse_version(DEFAULT_OMNI_VERSION):
         return DEFAULT_OMNI_VERSION
     return f"v{format_version((*required, 0)[:3])}"
+
+
+def read_release(store: ResourceStore) -> Version:
+    """Return the Omni release that is being emulated."""
+    return parse_version(store.specs(types.SYS_VERSION)["current"].backend_version)
 
 
 def iter_supported_versions(omni_version: str = DEFAULT_OMNI_VERSION) -> Iterator[tuple[str, list[str]]]:

@@ -11,9 +11,9 @@ from functools import cache
 from pathlib import PurePosixPath
 from typing import Any
 
+from meshlab.base.parsing.table import TableRow, parse_table
 from meshlab.emulate.pods.chain.table import CLIENT_BY_PROGRAM
 from meshlab.model.data_files import read_bundled_csv
-from meshlab.model.parsing.table import TableRow, parse_table
 
 
 @dataclass(frozen=True)

@@ -21,7 +21,11 @@ from urllib.parse import urlsplit
 from meshlab.emulate.pods.chain.interface import HttpSender
 from meshlab.emulate.pods.chain.table import CLIENT_BY_PROGRAM
 from meshlab.emulate.pods.command_validation import ImageContents, require_program
-from meshlab.model.profiles.deployment import build_readiness_script
+
+_HEAD_CHECK_PATTERN = re.compile(
+    r'(?m)^(?P<command>.*) \| \{\n  read -r height age\n(?s:.*)"\$age" -lt (?P<limit>\d+)'
+)
+"""It finds the head's check in the readiness script of any release. What precedes it matters only under overload."""
 
 
 class ProbeCommandError(Exception):
@@ -50,9 +54,8 @@ async def run_exec_probe(
 
 def _split_head_check(command: Sequence[str]) -> tuple[Sequence[str], int | None]:
     """Return a command without the check of a chain's head, and that check's limit; None if it has none."""
-    limit = re.search(r"-lt (\d+)", command[-1]) if command else None
-    if limit and command[-1].endswith(check := build_readiness_script("", int(limit[1]))):
-        return [*command[:-1], command[-1].removesuffix(check)], int(limit[1])
+    if command and (match := _HEAD_CHECK_PATTERN.search(command[-1])):
+        return [*command[:-1], match["command"]], int(match["limit"])
     return command, None
 
 

@@ -11,9 +11,9 @@ from enum import StrEnum
 from pathlib import Path, PurePosixPath
 from typing import Any
 
+from meshlab.base.units import parse_kubernetes_quantity
 from meshlab.emulate.pods.chain.table import CLIENT_BY_KIND
 from meshlab.emulate.pods.vault import expand
-from meshlab.model.units import parse_kubernetes_quantity
 
 Spec = dict[str, Any]
 """A Kubernetes object or a part of one, as JSON."""

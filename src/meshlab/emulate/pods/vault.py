@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 from meshlab.emulate.network.addresses import find_private_range, loopback
 
 API_PORT = 8200
-CLUSTER_PORT = 8201
 VAULT_COMPATIBILITY_CONFIG = "\nunsafe_allow_api_audit_creation = true\n"
 """Appended when OpenBao substitutes for HashiCorp Vault, which enables audit devices only through the API."""
 SERVICE_REGISTRATION_PATTERN = r'service_registration\s+"kubernetes"'

@@ -13,8 +13,8 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-from meshlab.model.environment.user_cache import get_user_cache_dir
-from meshlab.model.errors import LiveError, MeshlabError
+from meshlab.base.environment.user_cache import get_user_cache_dir
+from meshlab.base.errors import LiveError, MeshlabError
 
 GO_MODULE_DIR = Path(__file__).parent / "etcd_module"
 PACKAGE = "go.etcd.io/etcd/server/v3"

@@ -11,10 +11,14 @@ import re
 import subprocess
 
 from meshlab.emulate.cosi.store import ResourceStore
-from meshlab.emulate.kubernetes.system_manifests import CONTROL_PLANE_PODS, build_static_pods
+from meshlab.emulate.kubernetes.system_manifests import (
+    CONTROL_PLANE_PODS,
+    build_flannel_objects,
+    build_static_pods,
+)
 from meshlab.emulate.kubernetes.upstream.server import find_api_server_binary
 from meshlab.live.talos.config_view import ConfigView
-from meshlab.live.talos.resources import KUBELET_SPEC, STATIC_POD
+from meshlab.live.talos.resources import KUBELET_SPEC, MANIFEST, STATIC_POD
 
 _FEATURE_GATE_PATTERN = re.compile(r"\s*(?:[\w:]+\s*=\s*(?:true|false|[tf01])\s*)?", re.IGNORECASE)
 
@@ -33,7 +37,7 @@ def hash_static_pod_config(config: ConfigView) -> str:
 
 
 def publish_definitions(store: ResourceStore, config: ConfigView, *, has_etcd: bool) -> None:
-    """Publish what the kubelet should be running, and the static pods once etcd has started."""
+    """Publish what the kubelet should be running, and the static pods and manifests once etcd has started."""
     image = str(config.get_value("machine.kubelet.image") or "")
     arguments = [f"--config=/etc/kubernetes/kubelet-{hash_kubelet_config(config)}.yaml"]
     store.put(KUBELET_SPEC, "kubelet", KUBELET_SPEC.spec_class(image=image, args=arguments))
@@ -43,6 +47,8 @@ def publish_definitions(store: ResourceStore, config: ConfigView, *, has_etcd: b
         spec.pod.update(pod)
         if spec != store.spec(STATIC_POD, pod["metadata"]["name"]):
             store.put(STATIC_POD, pod["metadata"]["name"], spec)
+    if has_etcd and (flannel := build_flannel_objects(config)):
+        store.put(MANIFEST, "05-flannel", MANIFEST.spec_class(items=[{"object": item} for item in flannel]))
 
 
 def find_api_server_error(config: ConfigView) -> str:

@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base import units
 from meshlab.emulate.talos.hardware import DiskSpec
 from meshlab.live.talos.system_volumes import DEDICATED_MOUNTS
-from meshlab.model import units
 
 if TYPE_CHECKING:
     from meshlab.emulate.talos.environment import MachineProtocol

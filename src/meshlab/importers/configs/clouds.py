@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mapping, as_number, as_string
 from meshlab.importers.configs.aws.resources import Resource, Resources
 from meshlab.importers.configs.normalize import normalize_address, normalize_name
 from meshlab.importers.configs.places import resolve_placement
@@ -19,7 +20,6 @@ from meshlab.importers.defaults.places import DATACENTRE
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Disk, Machine, Site
 from meshlab.model.hardware.instances import GIB, instance_type
-from meshlab.model.parsing.coercion import as_mapping, as_number, as_string
 
 _MIB = 2.0**20
 _ADDRESS_KEY = re.compile(

@@ -12,6 +12,10 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.errors import InputError
+from meshlab.base.parsing import YAML_LIMITS, make_limit_error, read_text
+from meshlab.base.parsing.coercion import as_number
+from meshlab.base.parsing.limits import format_size_limit
 from meshlab.importers.configs.aws.machines import EBS_TYPES
 from meshlab.importers.configs.document import Document, Keys, parse_documents
 from meshlab.importers.configs.normalize import normalize_cidr, normalize_name, normalize_version
@@ -21,10 +25,6 @@ from meshlab.importers.configs.talos.nodes import ConfiguredNode, build_partial_
 from meshlab.importers.configs.talos.patches import TalosPatchLoader
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model import components
-from meshlab.model.errors import InputError
-from meshlab.model.parsing import YAML_LIMITS, make_limit_error, read_text
-from meshlab.model.parsing.coercion import as_number
-from meshlab.model.parsing.limits import format_size_limit
 
 _CLUSTER_API_VERSION_PATTERN = re.compile(r"^apiVersion:\s*[\"']?[\w.]*\bcluster\.x-k8s\.io/", re.MULTILINE)
 _VARIABLE = re.compile(r"\$\{(\w+)(?::?[=-]([^{}]*))?\}")

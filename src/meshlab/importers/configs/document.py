@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from meshlab.model.errors import InputError
-from meshlab.model.parsing import YAML_LIMITS, ParseTimer, YamlList, YamlMap, parse_yaml_documents
-from meshlab.model.parsing.problems import redact_parse_error
+from meshlab.base.errors import InputError
+from meshlab.base.parsing import YAML_LIMITS, ParseTimer, YamlList, YamlMap, parse_yaml_documents
+from meshlab.base.parsing.problems import redact_parse_error
 
 Keys = tuple[str | int, ...]
 _PLACEHOLDER = re.compile(r"\$\{|\{\{")

@@ -8,18 +8,18 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.distribution import Distribution
+from meshlab.base.errors import InputError, Problem
+from meshlab.base.messages.suggestions import suggest_names
+from meshlab.base.parsing.cells import parse_amount, parse_size_unit
+from meshlab.base.parsing.table import CsvTable, TableRow, parse_table, raise_problems
 from meshlab.importers.configs.normalize import normalize_address, normalize_labels, normalize_name
 from meshlab.importers.configs.places import PROVIDERS, resolve_placement
 from meshlab.importers.configs.roles import parse_role, role_by_names
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec, check_machine_limit
 from meshlab.model.components import Disk, Machine
 from meshlab.model.constraints import parse_taint
-from meshlab.model.distribution import Distribution
-from meshlab.model.errors import InputError, Problem
 from meshlab.model.hardware.instances import GIB, instance_type
-from meshlab.model.messages.suggestions import suggest_names
-from meshlab.model.parsing.cells import parse_amount, parse_size_unit
-from meshlab.model.parsing.table import CsvTable, TableRow, parse_table, raise_problems
 
 HDD_FSYNC = Distribution.lognormal(0.006, 0.8, "etcd on a hard disk: p99 fsync of 39 ms, etcd-io/etcd#12027")
 SUFFIXES = (".csv", ".tsv")

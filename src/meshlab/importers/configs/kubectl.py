@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
+from meshlab.base.errors import InputError
 from meshlab.importers.configs.kubernetes.autoscalers import import_node_pools
 from meshlab.importers.configs.kubernetes.completeness import coverage_gaps, is_running_cluster
 from meshlab.importers.configs.kubernetes.controllers import CONTROLLERS, OPERATORS, pod_sets
@@ -17,13 +18,12 @@ from meshlab.importers.configs.kubernetes.webhooks import has_webhook_configurat
 from meshlab.importers.configs.kubernetes.workloads import import_workloads
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.partial_spec import PartialSpec
+from meshlab.importers.snapshot import Outcome, Record, Snapshot
+from meshlab.importers.snapshot.files import snapshot_from_exports
+from meshlab.importers.snapshot.files.export import Export
+from meshlab.importers.snapshot.files.kubectl import HELM_HINT, has_objects, parse_export
+from meshlab.importers.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS, WORKLOAD_KINDS
 from meshlab.model.assumptions.scope import ADMISSION, ASSUMED, WORKLOADS
-from meshlab.model.errors import InputError
-from meshlab.model.snapshot import Outcome, Record, Snapshot
-from meshlab.model.snapshot.files import snapshot_from_exports
-from meshlab.model.snapshot.files.export import Export
-from meshlab.model.snapshot.files.kubectl import HELM_HINT, has_objects, parse_export
-from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS, WORKLOAD_KINDS
 
 _ARGO_HINT = "render it with `argocd app manifests NAME` and import the output"
 _RENDER_HINTS_BY_KIND = {

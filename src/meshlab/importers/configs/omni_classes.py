@@ -6,13 +6,13 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from meshlab.base.parsing import parse_json_documents
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_number, as_string, as_strings
 from meshlab.importers.configs.document import parse_documents
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Disk, MachineGroup
 from meshlab.model.hardware.instances import GIB
-from meshlab.model.parsing import parse_json_documents
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_number, as_string, as_strings
 
 _TYPE = "MachineClasses.omni.sidero.dev"
 _RESOURCE = re.compile(rf"""\btype"?:\s*["']?{re.escape(_TYPE)}""")

@@ -13,6 +13,9 @@ from dataclasses import replace
 from itertools import product
 from typing import Any
 
+from meshlab.base.errors import InputError
+from meshlab.base.parsing import YAML_LIMITS, parse_yaml_documents, read_text
+from meshlab.base.units import parse_go_duration
 from meshlab.importers.configs.document import Document, parse_documents
 from meshlab.importers.configs.normalize import normalize_name, normalize_version
 from meshlab.importers.configs.talos.documents import TalosSettings
@@ -27,9 +30,6 @@ from meshlab.importers.configs.talos.retained_patches import (
 )
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Discovery, MachineGroup, Orchestrator
-from meshlab.model.errors import InputError
-from meshlab.model.parsing import YAML_LIMITS, parse_yaml_documents, read_text
-from meshlab.model.units import parse_go_duration
 
 _TEMPLATE_KIND_PATTERN = re.compile(
     r"^kind:\s*[\"']?(Cluster|ControlPlane|Workers|Machine)[\"']?\s*(?:#.*)?$", re.MULTILINE

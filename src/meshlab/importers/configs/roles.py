@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
 
 EACH_VALUE_KEY = "each.value"
 """The pseudo-attribute for the ``for_each`` entry of a Terraform resource or of its module."""

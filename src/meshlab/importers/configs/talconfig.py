@@ -14,6 +14,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.errors import InputError
+from meshlab.base.parsing import YAML_LIMITS, PlainScalar, parse_yaml_documents, read_text
+from meshlab.base.parsing.coercion import as_list, as_mapping
 from meshlab.importers.configs.document import Document, parse_documents
 from meshlab.importers.configs.normalize import (
     normalize_address,
@@ -47,8 +50,6 @@ from meshlab.importers.configs.talos.talhelper_fields import (
     substitute_variables,
 )
 from meshlab.importers.partial_spec import PartialSpec
-from meshlab.model.errors import InputError
-from meshlab.model.parsing import YAML_LIMITS, PlainScalar, parse_yaml_documents, read_text
 
 _REQUIRED_KEY_PATTERNS = tuple(
     re.compile(rf"^{key}:", re.MULTILINE) for key in ("clusterName", "nodes", r"\s*(?:-\s+)?\{?hostname")
@@ -119,9 +120,9 @@ class _PatchCollector:
     def collect(self, index: int) -> list[RetainedPatch]:
         """Return a node's patches in talhelper's order."""
         document, keys = self.document, ("nodes", index)
-        node = _as_mapping(self.config["nodes"][index])
+        node = as_mapping(self.config["nodes"][index])
         group_key = "controlPlane" if document.flag(*keys, "controlPlane") else "worker"
-        group = _as_mapping(self.config.get(group_key))
+        group = as_mapping(self.config.get(group_key))
         overrides = document.flag(*keys, "overridePatches")
         patches = [
             *(() if overrides else self._collect_listed(group, _GROUP_NAMES[group_key], group_key)),
@@ -130,7 +131,7 @@ class _PatchCollector:
         ]
         fields = {key: node.get(key) or group.get(key) for key in NODE_KEYS}
         if not document.flag(*keys, "overrideMachineCertSANs"):
-            fields["certSANs"] = [*_as_list(node.get("certSANs")), *_as_list(group.get("certSANs"))]
+            fields["certSANs"] = [*as_list(node.get("certSANs")), *as_list(group.get("certSANs"))]
         for key in NODE_KEYS:
             document.value(*keys, key)  # Mark it as read.
             document.value(group_key, key)
@@ -145,17 +146,17 @@ class _PatchCollector:
         """Return the text of those `nodeLabels` that were read as numbers, such as ``1.10``."""
         group_key = "controlPlane" if self.document.flag("nodes", index, "controlPlane") else "worker"
         owners = (self.config["nodes"][index], self.config.get(group_key))
-        written = next(filter(None, (_as_mapping(owner).get("nodeLabels") for owner in owners)), None)
+        written = next(filter(None, (as_mapping(owner).get("nodeLabels") for owner in owners)), None)
         return {
             key: str(text)
-            for key, text in _as_mapping(written).items()
+            for key, text in as_mapping(written).items()
             if isinstance(text, PlainScalar) and labels.get(key) == str(text.value)
         }
 
     def _collect_listed(
         self, owner: Mapping[str, Any], scope: str, *keys: str | int
     ) -> Iterator[RetainedPatch]:
-        for i, value in enumerate(_as_list(owner.get("patches"))):
+        for i, value in enumerate(as_list(owner.get("patches"))):
             if isinstance(value, str) and value.startswith("@"):
                 yield from self.retainer.retain_file(self.loader.resolve_path(value[1:]), scope)
             else:
@@ -165,14 +166,6 @@ class _PatchCollector:
         for key in _LEGACY_PATCH_KEYS:
             if key in owner:
                 yield from self.retainer.retain_inline(owner[key], scope, self.document.locate(*keys, key))
-
-
-def _as_mapping(value: Any) -> Mapping[str, Any]:
-    return value if isinstance(value, dict) else {}
-
-
-def _as_list(value: Any) -> list[Any]:
-    return value if isinstance(value, list) else []
 
 
 def _read_environment(file: str) -> dict[str, str]:

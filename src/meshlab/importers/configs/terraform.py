@@ -13,6 +13,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.errors import InputError
+from meshlab.base.parsing import parse_json
+from meshlab.base.parsing.coercion import as_mapping, as_mappings
 from meshlab.importers.configs.aws.machines import import_aws_resources
 from meshlab.importers.configs.aws.resources import (
     MODULE_INDEX_PREFIX,
@@ -23,9 +26,6 @@ from meshlab.importers.configs.aws.resources import (
 from meshlab.importers.configs.clouds import import_non_aws_machines
 from meshlab.importers.configs.talos.provider import with_talos
 from meshlab.importers.partial_spec import PartialSpec, merge
-from meshlab.model.errors import InputError
-from meshlab.model.parsing import parse_json
-from meshlab.model.parsing.coercion import as_mapping, as_mappings
 
 _HINT = "create the file with `terraform show -json PLAN > plan.json`"
 _INDEX = re.compile(r"\[[^\]]*\]")

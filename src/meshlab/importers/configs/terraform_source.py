@@ -13,6 +13,9 @@ from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 
+from meshlab.base.errors import InputError
+from meshlab.base.parsing import parse_json, read_text
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string
 from meshlab.importers.configs.aws.machines import import_aws_resources
 from meshlab.importers.configs.aws.resources import Resources
 from meshlab.importers.configs.clouds import image_version, import_non_aws_machines
@@ -21,9 +24,6 @@ from meshlab.importers.configs.hcl.syntax import Attribute, Body, parse
 from meshlab.importers.configs.talos.provider import with_talos
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec, merge
 from meshlab.model.components import Machine
-from meshlab.model.errors import InputError
-from meshlab.model.parsing import parse_json, read_text
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string
 from meshlab.model.spec.load import data_file
 
 _AUTO_VAR_SUFFIXES = (".tfvars", ".tfvars.json")

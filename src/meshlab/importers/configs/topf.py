@@ -11,14 +11,14 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
+from meshlab.base.errors import InputError
+from meshlab.base.parsing import YAML_LIMITS, read_text
 from meshlab.importers.configs.document import Document, parse_documents
 from meshlab.importers.configs.normalize import normalize_address, normalize_version, sanitize_url
 from meshlab.importers.configs.talos.documents import TalosSettings
 from meshlab.importers.configs.talos.nodes import ConfiguredNode, build_partial_spec
 from meshlab.importers.configs.talos.patches import TalosPatchLoader
 from meshlab.importers.partial_spec import PartialSpec
-from meshlab.model.errors import InputError
-from meshlab.model.parsing import YAML_LIMITS, read_text
 
 _REQUIRED_KEY_PATTERNS = tuple(
     re.compile(rf"^{key}:", re.MULTILINE) for key in ("clusterEndpoint", "nodes", r"\s*(?:-\s+)?\{?host")

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import replace
 
+from meshlab.base.errors import InputError
 from meshlab.importers.defaults.cluster import build_networks, describe_cluster_defaults
 from meshlab.importers.defaults.links import build_links
 from meshlab.importers.defaults.machines import build_hosts, build_machines, with_classes, without_host_zones
@@ -23,12 +24,19 @@ from meshlab.importers.defaults.services import (
 )
 from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model import components as model
-from meshlab.model.errors import InputError
 from meshlab.model.topology import Topology
 
 __all__ = ["complete"]
 
 _KINDS_WITHOUT_DEFAULTS = (model.Application, model.LoadBalancer, model.MachineGroup, model.Firewall)
+
+
+def _build_versions(partial_spec: PartialSpec) -> model.Versions:
+    """Flannel's policies are on by default in a spec, but an imported cluster has them only if its input says so."""
+    versions = replace(model.Versions(), **partial_spec.versions)
+    if versions.flannel_policies is None and versions.can_use_flannel_policies:
+        return replace(versions, flannel_policies=False)
+    return versions
 
 
 def complete(partial_spec: PartialSpec, name: str, origin: str) -> Topology:
@@ -74,7 +82,7 @@ def complete(partial_spec: PartialSpec, name: str, origin: str) -> Topology:
         name=name,
         components=tuple(components),
         drawn=tuple(edge for edge in partial_spec.drawn if {edge.source, edge.target} <= set(name_counts)),
-        versions=replace(model.Versions(), **partial_spec.versions),
+        versions=_build_versions(partial_spec),
         networks=ranges,
         settings=replace(model.ControlPlane(), **partial_spec.settings),
         left_out=(*partial_spec.left_out, *layout.left_out),

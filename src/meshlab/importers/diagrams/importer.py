@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from meshlab.base.errors import InputError
 from meshlab.importers import plantuml
 from meshlab.importers.diagrams.duplicates import flag_possible_duplicates
 from meshlab.importers.diagrams.host_lists.kubectl_output import parse_pasted_nodes
@@ -22,7 +23,6 @@ from meshlab.importers.markdown import Diagram, extract_diagrams
 from meshlab.importers.mermaid import read
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec, check_machine_limit, merge
 from meshlab.model.components import Machine, Site
-from meshlab.model.errors import InputError
 
 
 class DiagramImporter:

@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
+from meshlab.base.distribution import Distribution
 from meshlab.importers.configs.inventory import HDD_FSYNC
 from meshlab.model.components import Disk
-from meshlab.model.distribution import Distribution
 
 _ADDRESS = re.compile(r"(?<![\w.:/])(\d{1,3}(?:\.\d{1,3}){3})(?:/(\d{1,2}))?(?![\w.]*\d)")
 _INSTANCE = re.compile(

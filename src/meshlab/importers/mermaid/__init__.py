@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
-from meshlab.importers.mermaid.parsers import READERS, read
+from meshlab.importers.mermaid.parsers import read
 from meshlab.importers.mermaid.write import write
 
-__all__ = ["READERS", "Edge", "Flowchart", "Node", "Subgraph", "read", "write"]
+__all__ = ["Edge", "Flowchart", "Node", "Subgraph", "read", "write"]

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
+from meshlab.base.errors import Problem
 from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
 from meshlab.importers.mermaid.labels import render_label
 from meshlab.importers.mermaid.source import MermaidSource
-from meshlab.model.errors import Problem
 
 _ID = r"\w(?:[\w-]*\w)?"
 _ELEMENT = re.compile(

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 
+from meshlab.base.errors import Problem
 from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
 from meshlab.importers.mermaid.links import parse_arrow
 from meshlab.importers.mermaid.shapes import MermaidSyntaxError, parse_shape_label
 from meshlab.importers.mermaid.source import MermaidSource
-from meshlab.model.errors import Problem
 
 _ID = re.compile(r"[^()\[\n\-{}\s<>:=]++")
 _WIDTH = re.compile(r":\d++")

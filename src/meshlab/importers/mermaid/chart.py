@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
-from meshlab.model.errors import InputError, Problem
+from meshlab.base.errors import InputError, Problem
 
 
 @dataclass(frozen=True)

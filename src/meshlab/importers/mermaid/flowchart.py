@@ -9,13 +9,13 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, field, replace
 
+from meshlab.base.errors import InputError, Problem
 from meshlab.importers.mermaid.attributes import parse_attributes
 from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
 from meshlab.importers.mermaid.labels import render_label
 from meshlab.importers.mermaid.links import MermaidArrow, parse_arrow
 from meshlab.importers.mermaid.shapes import MermaidSyntaxError, parse_shape_label
 from meshlab.importers.mermaid.source import MermaidSource
-from meshlab.model.errors import InputError, Problem
 
 _MAX_EDGES = 20_000
 _MAX_ERRORS = 1_000

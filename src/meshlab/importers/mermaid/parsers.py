@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from meshlab.base.errors import InputError
 from meshlab.importers.mermaid import architecture, block, c4, flowchart
 from meshlab.importers.mermaid.chart import Flowchart
 from meshlab.importers.mermaid.source import MermaidSource
-from meshlab.model.errors import InputError
 
 READERS: dict[str, Callable[[MermaidSource, str], Flowchart]] = {
     "flowchart": flowchart.read,

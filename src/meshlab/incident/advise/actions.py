@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
+from meshlab.importers.snapshot import Snapshot
 from meshlab.incident.advise.adaptation import adapt_to_error, adapt_to_system, adapt_to_version
 from meshlab.incident.advise.confirmation import STATE_TESTS, is_confirmed
 from meshlab.incident.advise.roles import adapt_to_role
@@ -18,7 +19,6 @@ from meshlab.incident.detect.chains.nodes import identify_chain
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, get_fault_definition
 from meshlab.incident.detect.subjects import identify
 from meshlab.model import Topology
-from meshlab.model.snapshot import Snapshot
 
 _SAFE_VALUE_PATTERN = re.compile(r"[\w/][\w.:@/+=-]{0,252}", re.ASCII)
 """Values come from logs. One that could be an option or escape a template's quotes counts as unknown."""

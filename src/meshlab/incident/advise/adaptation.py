@@ -6,10 +6,10 @@ import re
 from collections.abc import Iterable
 from dataclasses import replace
 
+from meshlab.base.parsing.coercion import as_string
+from meshlab.importers.snapshot import Snapshot
 from meshlab.incident.catalogue.interface import FaultDefinition
 from meshlab.incident.detect.interface import Evidence
-from meshlab.model.parsing.coercion import as_string
-from meshlab.model.snapshot import Snapshot
 
 _READ_LOG = "read the container's log: the application reports that it or a dependency is unhealthy"
 _PROBE_ACTIONS = {

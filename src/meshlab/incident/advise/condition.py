@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from itertools import takewhile
 from typing import Any, NamedTuple
 
+from meshlab.capacity.advise import Advice, Escalation, RecoveryAction, advise, list_escalations
 from meshlab.incident.advise.actions import build_fault_advice
 from meshlab.incident.catalogue.interface import FaultAdvice, FaultDefinition
 from meshlab.incident.catalogue.table import FAULTS
@@ -18,7 +19,6 @@ from meshlab.incident.collect.observe.timeline_builder import (
 from meshlab.incident.detect.interface import IncidentFinding, get_fault_definition
 from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.model import RaftGroup, State, Timeline, Topology
-from meshlab.planning.advise import Advice, Escalation, RecoveryAction, advise, list_escalations
 from meshlab.simulate.run.parts import ClusterPart, PartKind
 
 

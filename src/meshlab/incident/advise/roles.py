@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from meshlab.importers.snapshot import Snapshot
 from meshlab.incident.catalogue.interface import FaultDefinition
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.detect.vault.pods import find_vault_pod, is_vault_pod
 from meshlab.incident.graph.objects import CONTROL_PLANE_LABELS
 from meshlab.incident.store.topology import is_derived
 from meshlab.model import Topology
-from meshlab.model.snapshot import Snapshot
 
 Replacements = dict[str, dict[str, Any]]
 """For each fault, the fields that replace those of its advice."""

@@ -10,6 +10,9 @@ from dataclasses import MISSING, asdict, fields, replace
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.errors import Problem
+from meshlab.base.messages.suggestions import suggest_names
+from meshlab.base.parsing import parse_yaml, read_text
 from meshlab.incident.catalogue import patterns
 from meshlab.incident.catalogue.interface import (
     CONFIRMING_STATES,
@@ -23,9 +26,6 @@ from meshlab.incident.catalogue.interface import (
     Injection,
     Signature,
 )
-from meshlab.model.errors import Problem
-from meshlab.model.messages.suggestions import suggest_names
-from meshlab.model.parsing import parse_yaml, read_text
 
 _ID_PATTERN = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 _CHOICES = {

@@ -8,12 +8,12 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.environment.plugins import load_plugins
+from meshlab.base.errors import InputError, Problem
 from meshlab.incident.catalogue import patterns
 from meshlab.incident.catalogue.interface import LEVELS, PRIORS, FaultDefinition, Signature
 from meshlab.incident.catalogue.schema import RuleReader
 from meshlab.incident.parse.kinds import KINDS
-from meshlab.model.environment.plugins import load_plugins
-from meshlab.model.errors import InputError, Problem
 from meshlab.model.profiles import CHAIN_BY_PROGRAM, CHAINS
 from meshlab.model.spec import data_file
 

@@ -7,17 +7,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from meshlab.model.parsing.coercion import as_mapping
-from meshlab.model.snapshot import Snapshot
-from meshlab.model.snapshot.changes.comparison import HIDDEN, OBJECT, STATE, SnapshotComparison
-from meshlab.model.snapshot.changes.fields import Difference, describe_differences
-from meshlab.model.snapshot.changes.history import build_scaling
-from meshlab.model.snapshot.changes.interface import ObjectChange, build_kubectl
-from meshlab.model.snapshot.changes.outcomes import get_creation
-from meshlab.model.snapshot.changes.rollouts import ROLLOUT_KINDS
-from meshlab.model.snapshot.files import read_snapshot
-from meshlab.model.snapshot.records import Detail, Key, Record
-from meshlab.model.snapshot.storage import save_snapshot
+from meshlab.base.parsing.coercion import as_mapping
+from meshlab.importers.snapshot import Snapshot
+from meshlab.importers.snapshot.changes.comparison import HIDDEN, OBJECT, STATE, SnapshotComparison
+from meshlab.importers.snapshot.changes.fields import Difference, describe_differences
+from meshlab.importers.snapshot.changes.history import build_scaling
+from meshlab.importers.snapshot.changes.interface import ObjectChange, build_kubectl
+from meshlab.importers.snapshot.changes.outcomes import get_creation
+from meshlab.importers.snapshot.changes.rollouts import ROLLOUT_KINDS
+from meshlab.importers.snapshot.files import read_snapshot
+from meshlab.importers.snapshot.records import Detail, Key, Record
 
 BASELINE_FILE = "baseline.meshlab.zip"
 """The copy in an incident folder, which a reanalysis uses."""
@@ -27,14 +26,6 @@ _ACTIONS_BY_FIELD = {
     "spec.unschedulable": "cordon",
     "status.nodeInfo.bootID": "reboot",
 }
-
-
-def store_baseline(folder: Path, baseline: Snapshot | None) -> None:
-    """Replace or remove the baseline of an incident folder."""
-    if baseline is not None:
-        save_snapshot(baseline, folder / BASELINE_FILE)
-    else:
-        (folder / BASELINE_FILE).unlink(missing_ok=True)
 
 
 def load_baseline(folder: Path) -> Snapshot | None:

@@ -5,16 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
+from meshlab.base.errors import InputError
+from meshlab.base.masking.text import mask_arguments
+from meshlab.base.parsing import YAML_LIMITS, parse_yaml_documents, read_text
+from meshlab.base.parsing.coercion import as_mapping, as_strings, dig
+from meshlab.importers.snapshot.changes.interface import ObjectChange
+from meshlab.importers.snapshot.health import unix_time
 from meshlab.incident.collect.files.source import EvidenceFile
 from meshlab.incident.detect.bursts import group_bursts
 from meshlab.incident.detect.changes import detect_upgrades
 from meshlab.incident.detect.interface import Evidence
-from meshlab.model.errors import InputError
-from meshlab.model.masking.text import mask_arguments
-from meshlab.model.parsing import YAML_LIMITS, parse_yaml_documents, read_text
-from meshlab.model.parsing.coercion import as_mapping, as_strings, dig
-from meshlab.model.snapshot.changes.interface import ObjectChange
-from meshlab.model.snapshot.health import unix_time
 
 SAME_BOOT_S = 180.0
 """The kernel, the journal and the kubelet report one boot within this time."""

@@ -10,6 +10,19 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from meshlab.base.parsing.coercion import dig
+from meshlab.importers.snapshot import Record, Snapshot
+from meshlab.importers.snapshot.changes.comparison import SnapshotComparison
+from meshlab.importers.snapshot.changes.fields import RESTARTED_AT
+from meshlab.importers.snapshot.changes.history import list_history
+from meshlab.importers.snapshot.changes.interface import ObjectChange, format_object
+from meshlab.importers.snapshot.changes.outcomes import Outcomes, get_creation
+from meshlab.importers.snapshot.changes.rollouts import group_revisions
+from meshlab.importers.snapshot.config_maps import CONFIG_MAP, list_config_map_uses
+from meshlab.importers.snapshot.files.captures import MIXED_CAPTURES
+from meshlab.importers.snapshot.health import unix_time
+from meshlab.importers.snapshot.records import Key
+from meshlab.importers.snapshot.services import ServiceResolver
 from meshlab.incident.changes.baseline import merge_baseline
 from meshlab.incident.changes.machines import iter_extra_arguments, iter_machine_changes
 from meshlab.incident.collect.files.source import EvidenceFile
@@ -17,19 +30,6 @@ from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.graph.focus import Focus
 from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses
 from meshlab.incident.store.events import format_rfc3339
-from meshlab.model.dependencies.services import ServiceResolver
-from meshlab.model.parsing.coercion import dig
-from meshlab.model.snapshot import Record, Snapshot
-from meshlab.model.snapshot.changes.comparison import SnapshotComparison
-from meshlab.model.snapshot.changes.fields import RESTARTED_AT
-from meshlab.model.snapshot.changes.history import list_history
-from meshlab.model.snapshot.changes.interface import ObjectChange, format_object
-from meshlab.model.snapshot.changes.outcomes import Outcomes, get_creation
-from meshlab.model.snapshot.changes.rollouts import group_revisions
-from meshlab.model.snapshot.config_maps import CONFIG_MAP, list_config_map_uses
-from meshlab.model.snapshot.files.captures import MIXED_CAPTURES
-from meshlab.model.snapshot.health import unix_time
-from meshlab.model.snapshot.records import Key
 
 OWN_WINDOW_S, DEPENDENCY_WINDOW_S = 1800.0, 600.0
 """How long before the onset a change counts. These are estimates."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.clocks.corrected_time import ClockStep, ClockSummary
 from meshlab.incident.clocks.dates import TimeBase
 from meshlab.incident.clocks.observations import ReadingLink
@@ -24,7 +25,6 @@ from meshlab.incident.clocks.solver.reference_clocks import (
 from meshlab.incident.clocks.solver.steps import ClockPlacement, find_linked_eras
 from meshlab.incident.clocks.streams import TimestampStream
 from meshlab.incident.parse.timestamps import DAY_S
-from meshlab.model.units import humanize_duration
 
 MIN_PENALTY_MARGIN = 0.5
 """With a smaller difference in penalty, the choice of reference clock is reported as ambiguous."""

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.clocks.corrected_time import Interval
 from meshlab.incident.clocks.readings import BACKWARD_STEP_SPACING, JUMP_TOLERANCE_S, ClockHistory
 from meshlab.incident.clocks.solver.agreements import TIGHT_SLACK_S, ClockAgreement
@@ -18,7 +19,6 @@ from meshlab.incident.clocks.solver.profiles import OffsetProfile
 from meshlab.incident.clocks.solver.reference_clocks import DEFAULT_CLOCK_ERROR_S, ClockKey
 from meshlab.incident.clocks.solver.steps import StepWindow
 from meshlab.incident.clocks.streams import MAX_STEP_IDLE_S, MIN_GAP_S
-from meshlab.model.units import humanize_duration
 
 MIN_OTHER_LOGS = 2
 """How many other logs must end during a gap. A single log may simply be truncated."""

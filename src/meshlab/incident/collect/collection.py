@@ -11,12 +11,17 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor, wait
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from enum import StrEnum
 from functools import partial
 from math import inf
 from pathlib import Path
 
+from meshlab.base.folders.access import is_out_of_space
+from meshlab.base.masking.kubernetes import MAX_SECRET_BYTES
+from meshlab.base.masking.text import mask_text
+from meshlab.base.units import humanize_duration
 from meshlab.incident.collect.collectors.background import BackgroundCall, StreamedResponse
 from meshlab.incident.collect.collectors.interface import (
     Artifact,
@@ -32,9 +37,6 @@ from meshlab.incident.collect.observe.probes import NoResponseError, ProbePathEr
 from meshlab.incident.collect.times import format_rfc3339
 from meshlab.live.errors import NoRouteError
 from meshlab.model import MeshlabError
-from meshlab.model.masking.kubernetes import MAX_SECRET_BYTES
-from meshlab.model.masking.text import mask_text
-from meshlab.model.units import humanize_duration
 
 COLLECTION_TIMEOUT_S = 50.0
 """The overall time limit, chosen so that the user waits less than a minute."""
@@ -106,7 +108,7 @@ def collect(
     """Write all available evidence to a folder, with a manifest of successes and failures.
 
     Return shortly after `within_s` even if sources hang. Ctrl-C stops the collection immediately and keeps the
-    data received so far.
+    data received so far. A full disk raises `OSError`.
     """
     folder.mkdir(parents=True, exist_ok=True)
     collection = _CollectionRun(folder, within_s)
@@ -119,6 +121,8 @@ def collect(
             wait(futures.values())
         except KeyboardInterrupt:
             collection.stop()  # leaving the block waits until partial results are written
+    if collection.space_error:
+        raise collection.space_error
     failed = []
     for name, future in futures.items():
         error = future.exception() if future.done() else None
@@ -145,6 +149,7 @@ class _CollectionRun:
         self._deadline = time.monotonic() + within_s
         self._background = BackgroundCall()
         self.results: list[FetchResult] = []
+        self.space_error: Exception | None = None
 
     def stop(self) -> None:
         self._background.stop()
@@ -182,7 +187,11 @@ class _CollectionRun:
                             file.write, _skip_prefix(skip_bytes, mask_secrets(response.chunks, masked_counts))
                         )
                     )
-            except Exception as error:  # for example, a full disk or malformed data
+            except Exception as error:  # for example, malformed data
+                with suppress(OSError):
+                    path.unlink()
+                if is_out_of_space(error):
+                    self.space_error = error
                 size, outcome, reason = 0, FetchOutcome.REFUSED, f"cannot be written: {_format_error(error)}"
         if size and (withheld := describe_withheld(masked_counts)):
             outcome, reason = FetchOutcome.CUT_SHORT, "; ".join(filter(None, (reason, withheld)))

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import chain
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.catalogue.interface import FaultAdvice, FaultDefinition
 from meshlab.incident.detect.bursts import group_by, group_overlapping
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows
@@ -18,7 +19,6 @@ from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.alerts import ALERT_EFFECTS, SCRAPE_INTERVAL_S, AlertEffect, format_job
 from meshlab.model.states import State
-from meshlab.model.units import humanize_duration
 
 ALWAYS_FIRING = ("Watchdog", "InfoInhibitor", "DeadMansSwitch")
 _ADVICE = FaultAdvice(
@@ -174,9 +174,21 @@ def _group_firings(rows: Sequence[EvidenceRow], delay_s: float) -> list[list[Evi
     )
     # A page can be in an export and in a webhook payload.
     page_groups = group_overlapping(
-        pages.values(), lambda page: (min(row.time for row in page), max(row.time for row in page))
+        chain.from_iterable(map(_split_at_reopening, pages.values())),
+        lambda page: (min(row.time for row in page), max(row.time for row in page)),
     )
     return [*firings, *(sorted(chain(*group), key=lambda row: row.time) for group in page_groups)]
+
+
+def _split_at_reopening(page: Sequence[EvidenceRow]) -> list[list[EvidenceRow]]:
+    """A page that fires again after it was resolved is a new firing."""
+    firings: list[list[EvidenceRow]] = [[]]
+    for row in sorted(page, key=lambda row: row.time):
+        has_ended = any(one.keys["state"] == "resolved" and one.time < row.time for one in firings[-1])
+        if has_ended and row.keys["state"] == "firing":
+            firings.append([])
+        firings[-1].append(row)
+    return firings
 
 
 def _get_start(row: EvidenceRow, delay_s: float) -> float:

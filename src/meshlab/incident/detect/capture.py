@@ -9,6 +9,11 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mappings, as_number, dig
+from meshlab.importers.snapshot import Health, Record, Snapshot
+from meshlab.importers.snapshot.health import find_rollout_blocker, unix_time
+from meshlab.importers.snapshot.kinds import SYSTEM_KINDS
+from meshlab.importers.snapshot.records import Key
 from meshlab.incident.collect.files import UnreadFile
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.coverage import CONTROLLERS, CaptureScope, determine_scope
@@ -16,11 +21,6 @@ from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.parse.parsers.state import CHECK_KINDS
 from meshlab.incident.store.events import format_rfc3339
-from meshlab.model.parsing.coercion import as_mappings, as_number, dig
-from meshlab.model.snapshot import Health, Record, Snapshot
-from meshlab.model.snapshot.health import find_rollout_blocker, unix_time
-from meshlab.model.snapshot.kinds import SYSTEM_KINDS
-from meshlab.model.snapshot.records import Key
 
 STARTUP_GRACE_S = 300.0
 """A pod that has been starting for less than this is neither healthy nor failing."""

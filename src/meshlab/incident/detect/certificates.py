@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import build_finding, get_subject, group_bursts
 from meshlab.incident.detect.clocks import (
     MIN_SKEW_S,
@@ -15,7 +16,6 @@ from meshlab.incident.detect.formatting import format_date, format_occurrences, 
 from meshlab.incident.detect.interface import Evidence, IncidentFinding
 from meshlab.incident.detect.subjects import get_failing_program
 from meshlab.incident.parse.timestamps import parse_iso_timestamp
-from meshlab.model.units import humanize_duration
 
 
 def detect_expired_certificates(evidence: Evidence) -> Iterator[IncidentFinding]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.clocks.constraints.measured_offsets import parse_seconds
 from meshlab.incident.detect.bursts import build_finding, group_bursts
 from meshlab.incident.detect.formatting import format_occurrences, format_time_of_day
@@ -16,7 +17,6 @@ from meshlab.incident.detect.interface import (
 )
 from meshlab.incident.parse.timestamps import DAY_S, parse_iso_timestamp
 from meshlab.incident.store.rows import EvidenceRow
-from meshlab.model.units import humanize_duration
 
 HARMFUL_SKEW_S = 30.0
 """Leases and certificates tolerate skew below this."""

@@ -11,13 +11,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from meshlab.importers.snapshot import Detail, Outcome, Record, Snapshot
+from meshlab.importers.snapshot.files.export import BUNDLE_PODS
+from meshlab.importers.snapshot.health import replica_counts
 from meshlab.incident.collect.files import UnreadFile
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.formatting import join_names, summarize_names
 from meshlab.incident.parse.parsers.state import CHECK_KINDS
-from meshlab.model.snapshot import Detail, Outcome, Record, Snapshot
-from meshlab.model.snapshot.files.export import BUNDLE_PODS
-from meshlab.model.snapshot.health import replica_counts
 
 CONTROLLERS = ("Deployment", "StatefulSet", "DaemonSet")
 LOG_KIND, METRICS_KIND = "Log", "Metrics"

@@ -7,12 +7,12 @@ import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
+from meshlab.base.messages.sanitize import format_count as format_count
+from meshlab.base.messages.sanitize import join_names as join_names
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.store.rows import EvidenceRow
-from meshlab.model.messages.sanitize import format_count as format_count
-from meshlab.model.messages.sanitize import join_names as join_names
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.model.units import humanize_duration
 
 MAX_UNCERTAINTY_S = 30.0
 """A timestamp with a larger uncertainty is left out of the text."""

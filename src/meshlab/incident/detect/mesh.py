@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import (
     build_finding,
     group_bursts,
@@ -32,7 +33,6 @@ from meshlab.incident.detect.interface import (
 from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
-from meshlab.model.units import humanize_duration
 
 MAX_RETRY_GAP_S = 30.0
 """Handshake failures further apart than this are isolated losses."""

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator, Mapping
 from itertools import pairwise
 
+from meshlab.base.units import humanize_bytes, humanize_duration
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import RowBurst, build_finding, get_subject, group_by, group_overlapping
 from meshlab.incident.detect.chains.nodes import identify_target_chain
@@ -18,7 +19,6 @@ from meshlab.incident.detect.interface import Evidence, IncidentFinding, get_tim
 from meshlab.incident.store.rows import EvidenceRow, sort_rows
 from meshlab.model.states import State
 from meshlab.model.tables.metrics import MIN_FREE_FRACTION, identify_metric
-from meshlab.model.units import humanize_bytes, humanize_duration
 
 MIN_DOWN_S = 300.0
 """A target can be away for this long during a reboot."""

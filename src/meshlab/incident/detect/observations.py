@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.collect.observe.timeline_builder import LAG_SERIES, UNRESPONSIVE_SYMPTOM_S
 from meshlab.incident.detect.interface import IncidentFinding, TimeBounds
 from meshlab.model import Event, Interval, State, Timeline, Topology
 from meshlab.model.timeline import Span
-from meshlab.model.units import humanize_duration
 
 MIN_SYMPTOM_S = 2.0
 """A shorter interval may be just one or two lost probes."""

@@ -7,12 +7,12 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import build_finding, group_by, split_bursts
 from meshlab.incident.detect.formatting import format_occurrences, join_names
 from meshlab.incident.detect.interface import Evidence, IncidentFinding
 from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.store.rows import EvidenceRow
-from meshlab.model.units import humanize_duration
 
 PING_HEADER_BYTES = 28
 """The size of the IP and ICMP headers, which ping adds to the payload."""

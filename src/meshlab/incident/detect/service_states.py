@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.alerts import AlertPeriod, build_symptom, detect_alerts, is_covered
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows
@@ -19,7 +20,6 @@ from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.alerts import ALERT_EFFECTS, AlertEffect
 from meshlab.model.states import State
 from meshlab.model.tables.metrics import identify_metric
-from meshlab.model.units import humanize_duration
 
 DEFAULT_VOTERS = 3
 """Without a spec, a group is assumed to have at least this many members."""

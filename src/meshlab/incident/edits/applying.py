@@ -24,7 +24,7 @@ from meshlab.incident.report.actions import OPERATOR
 from meshlab.incident.report.from_logs.summary import ASSUMED_FAULT, CONFIRMED, Summary, seconds
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.model import Topology
-from meshlab.model.spec import load
+from meshlab.model.spec import load_stored
 
 Json = dict[str, Any]
 _PERIOD_KEYS = ("from", "to", "occurrences", "count", "resolved", "resolution", "truncated")
@@ -37,7 +37,7 @@ def apply_saved_edits(summary: Summary, folder: Path, *, select_edited: bool = T
     edits = load_edits(folder)
     if not edits:
         return dict(summary)
-    return apply_edits(summary, edits, load(folder / TOPOLOGY_FILE), select_edited=select_edited)
+    return apply_edits(summary, edits, load_stored(folder / TOPOLOGY_FILE), select_edited=select_edited)
 
 
 def apply_edits(summary: Summary, edits: Edits, topology: Topology, *, select_edited: bool = False) -> Json:

@@ -7,6 +7,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.messages.suggestions import suggest_names
+from meshlab.incident.collect.files.masking.copies import mask_bytes
+from meshlab.incident.collect.files.masking.stream import MASK
 from meshlab.incident.collect.files.store import SOURCES
 from meshlab.incident.detect.formatting import shorten_text
 from meshlab.incident.edits.model import CitedLine
@@ -15,8 +19,6 @@ from meshlab.incident.store.events import format_rfc3339, iter_events_at, requir
 from meshlab.incident.store.lines import read_original_lines
 from meshlab.incident.store.store import ENTRIES_FILE, is_in, read_columns
 from meshlab.model import InputError
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.model.messages.suggestions import suggest_names
 
 MAX_CITED_LINES = 200
 _REFERENCE_PATTERN = re.compile(r"(?P<file>.+):(?P<first>[0-9]{1,12})(?:-(?P<last>[0-9]{1,12}))?")
@@ -62,9 +64,26 @@ def read_cited_lines(folder: Path, locations: Sequence[str]) -> tuple[CitedLine,
 def relocate_lines(folder: Path, lines: Sequence[CitedLine]) -> tuple[CitedLine, ...]:
     """Return the lines at their current locations. Logs that were collected again have other paths and numbers."""
     texts = read_original_lines(folder, [line.location for line in lines]) if lines else {}
-    return tuple(
-        line if texts.get(line.location) == line.text else _search_line(folder, line) for line in lines
-    )
+    found = (line if texts.get(line.location) == line.text else _search_line(folder, line) for line in lines)
+    return tuple(_mask_alone(line) if line.line is None else line for line in found)
+
+
+def mask_cited_line(folder: Path, line: CitedLine) -> CitedLine:
+    """Return a line with the masks that its stored file has now. If it has moved, its text is masked alone."""
+    for current in read_cited_lines(folder, [line.location]):
+        pairs = zip(current.text, line.text, strict=False)
+        if len(current.text) == len(line.text) and all(new in (old, MASK.decode()) for new, old in pairs):
+            return line if current.text == line.text else current
+    return _mask_alone(line)
+
+
+def _mask_alone(line: CitedLine) -> CitedLine:
+    return replace(line, text=mask_like_evidence(line.text), message=mask_like_evidence(line.message))
+
+
+def mask_like_evidence(text: str) -> str:
+    """Return a text with the masks that a stored copy of it would have."""
+    return mask_bytes(text.encode(errors="replace")).decode(errors="replace")
 
 
 def _list_files(folder: Path) -> list[str]:
@@ -153,3 +172,9 @@ def _search_line(folder: Path, line: CitedLine) -> CitedLine:
             if texts.get(f"{file}:{number}") == line.text:
                 return replace(line, file=file, line=number)
     return replace(line, line=None)
+
+
+def mask_conversation(texts: Iterable[str]) -> list[str]:
+    """Mask the texts of consecutive notes together. They may come from a chat, in which a reply can be a password."""
+    lines = [" ".join(text.split()) for text in texts]
+    return mask_like_evidence("\n".join(lines)).split("\n") if lines else []

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
+from meshlab.base.messages.suggestions import suggest_names
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.edits.applying import remove_edits
 from meshlab.incident.edits.citations import read_cited_lines, resolve_references
@@ -30,7 +31,6 @@ from meshlab.incident.record import Incident
 from meshlab.incident.report.from_logs.content import citation
 from meshlab.incident.report.from_logs.summary import Summary
 from meshlab.model import InputError
-from meshlab.model.messages.suggestions import suggest_names
 
 FALSE_ALARM = "a false alarm"
 _FAULT_REFERENCE_PATTERN = re.compile(r"[a-z0-9-]+=\S*")

@@ -19,7 +19,7 @@ def create_episode_edits(summary: Summary) -> EpisodeEdits:
     episode = selected(summary)
     scope = episode or summary
     return EpisodeEdits(
-        scope["from"], scope["to"], tuple(episode.get("components", ())), _digest_evidence(summary)
+        scope["from"], scope["to"], tuple(episode.get("components", ())), digest_evidence(summary)
     )
 
 
@@ -52,14 +52,15 @@ def list_overlapping(summary: Summary, edit: EpisodeEdits) -> dict[int, Summary]
     return {index: episode for index, episode in enumerate(summary["episodes"]) if _overlaps(episode, edit)}
 
 
-def _digest_evidence(summary: Summary) -> str:
+def digest_evidence(summary: Summary) -> str:
+    """Return what ties an edit to the evidence that it was made on."""
     files = sorted((file["path"], file["lines"]) for file in summary["files"])
     return sha256(json.dumps([files, summary["from"], summary["to"]]).encode()).hexdigest()[:16]
 
 
 def _is_same_incident(summary: Summary, edit: EpisodeEdits) -> bool:
     """Return whether the files are unchanged, or still contain a cited line of that period."""
-    if edit.evidence_digest == _digest_evidence(summary):
+    if edit.evidence_digest == digest_evidence(summary):
         return True
     lines = (line for cause in (*edit.confirmed, *edit.rejected) for line in cause.evidence)
     return any(line.line is not None for line in lines) and _overlaps(summary, edit)

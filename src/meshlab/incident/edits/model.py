@@ -7,12 +7,12 @@ from dataclasses import asdict, dataclass, field
 from datetime import datetime
 from typing import Any
 
+from meshlab.base.masking.text import mask_text
+from meshlab.base.messages.sanitize import sanitize_text
+from meshlab.base.messages.suggestions import suggest_names
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.impact.selectors import StatedSeries
 from meshlab.model import InputError
-from meshlab.model.masking.text import mask_text
-from meshlab.model.messages.sanitize import sanitize_text
-from meshlab.model.messages.suggestions import suggest_names
 
 MAX_TEXT_LENGTH, MAX_PARAGRAPH_LENGTH = 500, 2_000
 NO_FAULT = "nothing"

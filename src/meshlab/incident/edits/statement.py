@@ -14,8 +14,12 @@ from datetime import UTC, datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.formats import check_format
+from meshlab.base.messages.suggestions import suggest_names
+from meshlab.base.parsing import YAML_LIMITS, parse_yaml, read_text
 from meshlab.incident.clocks.zones import get_tzinfo, parse_zone
 from meshlab.incident.collect.files.store import STATEMENT_FILE
+from meshlab.incident.edits.citations import mask_conversation
 from meshlab.incident.edits.model import (
     MAX_PARAGRAPH_LENGTH,
     ChosenEvent,
@@ -30,9 +34,6 @@ from meshlab.incident.episodes.scope import SHARED_CAUSE
 from meshlab.incident.impact.selectors import parse_stated_series
 from meshlab.model import InputError
 from meshlab.model.components import Component
-from meshlab.model.formats import check_format
-from meshlab.model.messages.suggestions import suggest_names
-from meshlab.model.parsing import YAML_LIMITS, parse_yaml, read_text
 
 MAX_PERIOD = timedelta(days=31)
 _DETAILS = tuple(field.name for field in fields(ReportDetails))
@@ -222,6 +223,8 @@ def read_statement(path: Path) -> EpisodeEdits:
                 )
             at = parse_clock_time(note["at"], near, "at", zone).astimezone(UTC)
             events.append(TimelineEvent(at.isoformat(), clean_text(str(note["text"] or ""), "text")))
+    masked = mask_conversation(event.text for event in events)
+    events = [replace(event, text=text) for event, text in zip(events, masked, strict=True)]
     actions: dict[str, str] = {}
     for index, action in enumerate(get("actions", list)):
         with located("actions", index):

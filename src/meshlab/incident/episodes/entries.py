@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.incident.detect.alerts import AlertPeriod
 from meshlab.incident.episodes.scope import Summary, seconds, selected
 from meshlab.incident.store.documents import NOTES_FORMAT
@@ -12,7 +13,6 @@ from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.store.ingest import IngestResult
 from meshlab.incident.store.notes import read_notes
 from meshlab.model import InputError
-from meshlab.model.messages.sanitize import sanitize_text
 
 Entry = dict[str, Any]
 
@@ -26,6 +26,7 @@ def collect_entries(
     """
     entries, unread = list(_iter_alert_entries(alerts)), list(summary["unread"])
     near = seconds(selected(summary).get("from") or summary["from"]) or None
+    seen: set[tuple[float, str]] = set()  # A later version of a timeline or a chat repeats the earlier one.
     for source in ingested.sources:
         if source.name not in ingested.tallies or NOTES_FORMAT not in ingested.tallies[source.name].formats:
             continue
@@ -37,6 +38,8 @@ def collect_entries(
                 {"path": source.name, "why": f"gave no notes (line {problem.line}: {problem.message})"}
             )
             continue
+        notes = [one for one in notes if (one.time, one.text) not in seen]
+        seen.update((one.time, one.text) for one in notes)
         entries += [_make_entry(one.time, "note", one.text, f"{source.name}:{one.line}") for one in notes]
     return {"timeline_entries": sorted(entries, key=lambda entry: seconds(entry["at"])), "unread": unread}
 

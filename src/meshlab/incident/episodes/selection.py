@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.episodes.baseline import GAP_S
 from meshlab.incident.episodes.grouping import MIN_RECURRENCES
 from meshlab.incident.episodes.signals import RETRY_S
@@ -14,7 +15,6 @@ from meshlab.incident.episodes.signs import describe_without_episode
 from meshlab.incident.graph.alerts import FORECAST_COMMANDS
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.model import InputError
-from meshlab.model.units import humanize_duration
 
 RANKING_KEYS = ("causes", "none_of_these", "nothing_failed", "decide_by", "advice", "quiet")
 MAX_ERRORS = 20

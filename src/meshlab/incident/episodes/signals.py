@@ -6,6 +6,8 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from meshlab.base.units import humanize_duration
+from meshlab.importers.snapshot import Record
 from meshlab.incident.catalogue.interface import FaultDefinition
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.capture import StatusCheck
@@ -18,8 +20,6 @@ from meshlab.incident.graph.objects import CONTROL_PLANE_PODS
 from meshlab.incident.graph.repeats import MAX_PAUSE_S
 from meshlab.incident.graph.subjects import Subjects
 from meshlab.incident.parse.shifts import Shift
-from meshlab.model.snapshot import Record
-from meshlab.model.units import humanize_duration
 
 RETRY_S = 120.0
 """Kubernetes and Talos components retry a failing operation, and log it again, well within this time."""

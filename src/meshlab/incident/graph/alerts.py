@@ -7,6 +7,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
+from meshlab.base.masking.text import mask_text
+from meshlab.base.messages.sanitize import sanitize_text
+from meshlab.base.parsing import read_json
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, dig
+from meshlab.importers.snapshot.health import unix_time
 from meshlab.incident.detect.alerts import ALWAYS_FIRING
 from meshlab.incident.graph.clients import Clients
 from meshlab.incident.graph.focus import Focus
@@ -14,11 +19,6 @@ from meshlab.incident.graph.objects import guess_workload_name
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.model import InputError
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.masking.text import mask_text
-from meshlab.model.messages.sanitize import sanitize_text
-from meshlab.model.parsing import read_json
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
-from meshlab.model.snapshot.health import unix_time
 
 _HINT = (
     "pass an Alertmanager webhook payload, or the response of /api/v2/alerts or Prometheus's /api/v1/alerts"
@@ -26,6 +26,7 @@ _HINT = (
 FORECAST_COMMANDS = {
     "MeshlabDiskFilling": "meshlab capacity",
     "MeshlabForkApproaching": "meshlab review",
+    "MeshlabMetricMissing": "meshlab status",
     "MeshlabVaultCertificateExpiring": "meshlab status",
 }
 """The alerts that fire for weeks before anything fails, and the command that explains each."""

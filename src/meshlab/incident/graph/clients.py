@@ -8,20 +8,20 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_number
+from meshlab.importers.snapshot import Record
+from meshlab.importers.snapshot.services import (
+    ServiceAddress,
+    ServiceReference,
+    ServiceResolver,
+    uses_cluster_dns,
+)
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.graph.interface import Line
 from meshlab.incident.graph.logs import ERROR_LEVELS, LogIndex, Message, ProgramLog
 from meshlab.incident.graph.objects import ObjectIndex, guess_workload_name
 from meshlab.incident.graph.repeats import is_repeating, is_sustained
 from meshlab.incident.parse.patterns import lazy_regex
-from meshlab.model.dependencies.services import (
-    ServiceAddress,
-    ServiceReference,
-    ServiceResolver,
-    uses_cluster_dns,
-)
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_number
-from meshlab.model.snapshot import Record
 
 RECENT_S = 600.0
 """The maximum age of a logged error at capture time. Older errors are ignored."""

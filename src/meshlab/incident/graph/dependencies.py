@@ -11,6 +11,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 
+from meshlab.base.parsing.coercion import as_mapping, as_strings
+from meshlab.importers.snapshot.health import unix_time
+from meshlab.importers.snapshot.services import ServiceAddress
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.graph.clients import (
     GENERIC_NAMES,
@@ -24,9 +27,6 @@ from meshlab.incident.graph.interface import ERRORS, Failure
 from meshlab.incident.graph.objects import ONSET_S, SETTLE_S, ObjectIndex
 from meshlab.incident.graph.workloads import is_ignored_by_scheduler, list_claims
 from meshlab.incident.parse.patterns import lazy_regex
-from meshlab.model.dependencies.services import ServiceAddress
-from meshlab.model.parsing.coercion import as_mapping, as_strings
-from meshlab.model.snapshot.health import unix_time
 
 _SERVICE_DEPENDENCIES = {
     "kubelet": ("cri", "containerd"),

@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
+from meshlab.base.parsing.coercion import as_string
+from meshlab.importers.snapshot import Record
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.formatting import format_count
@@ -18,8 +20,6 @@ from meshlab.incident.graph.interface import EVENT, STATUS, Failure, Line, expla
 from meshlab.incident.graph.objects import ObjectIndex, get_event_subject, guess_workload_name, quote_event
 from meshlab.incident.graph.pods import RESTART_WINDOW_S
 from meshlab.incident.graph.workloads import EXIT_WINDOW_S, WorkloadFailures, build_check
-from meshlab.model.parsing.coercion import as_string
-from meshlab.model.snapshot import Record
 
 RECENT_JOB_S = 6 * 3600.0
 EVICTION_WINDOW_S = 3600.0

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from meshlab.base.messages.suggestions import suggest_names
+from meshlab.importers.snapshot import Record
 from meshlab.incident.graph.clients import Clients
 from meshlab.incident.graph.interface import Failure, ObjectDiagnosis, RootCause
 from meshlab.incident.graph.objects import ObjectIndex, get_namespace, guess_workload_name
 from meshlab.model import InputError
-from meshlab.model.messages.suggestions import suggest_names
-from meshlab.model.snapshot import Record
 
 _SHORT_KINDS = {
     "Node": "no",

@@ -7,12 +7,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
+from meshlab.importers.snapshot import Record
 from meshlab.incident.catalogue.interface import FaultDefinition
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.capture import DERIVED_LABELS, StatusCheck
 from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.store.events import format_rfc3339
-from meshlab.model.snapshot import Record
 
 STATUS, EVENT, LOG = "its status", "its own event", "its last log lines"
 """The usual sources of an explanation."""

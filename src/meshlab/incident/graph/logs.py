@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import NamedTuple
 
+from meshlab.importers.snapshot import Record
 from meshlab.incident.collect.files import EvidenceFile
 from meshlab.incident.collect.files.layouts import find_node_folders, infer_node_file_origin
 from meshlab.incident.detect.bursts import group_by
@@ -23,7 +24,6 @@ from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.store.lines import read_original_lines
 from meshlab.incident.store.store import ENTRIES_FILE, is_in, iter_values, read_batches
 from meshlab.incident.store.templates import LogTemplate
-from meshlab.model.snapshot import Record
 
 LAST_LINES = 60
 """An error explains the end of a log only if it is among this many last lines, before any final stack trace."""

@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from meshlab.base.parsing.coercion import as_string
+from meshlab.importers.snapshot import Record
+from meshlab.importers.snapshot.health import unix_time
 from meshlab.incident.catalogue.table import Catalogue
 from meshlab.incident.detect.capture import CHECK_LABELS, StatusCheck
 from meshlab.incident.detect.interface import Evidence
@@ -13,9 +16,6 @@ from meshlab.incident.graph.logs import LogIndex, quote_messages
 from meshlab.incident.graph.naming import refine
 from meshlab.incident.graph.objects import ObjectIndex, quote_event
 from meshlab.incident.graph.pods import RESTART_WINDOW_S
-from meshlab.model.parsing.coercion import as_string
-from meshlab.model.snapshot import Record
-from meshlab.model.snapshot.health import unix_time
 
 MOMENTARY_S = 30.0
 PRESSURES = ("DiskPressure", "MemoryPressure", "PIDPressure")

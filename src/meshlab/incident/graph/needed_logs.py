@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple
 
+from meshlab.base.parsing.coercion import dig
+from meshlab.importers.snapshot import Record, Snapshot
 from meshlab.incident.catalogue.table import BUILT_IN
 from meshlab.incident.detect.capture import capture_state
 from meshlab.incident.detect.interface import Evidence
@@ -18,9 +20,7 @@ from meshlab.incident.graph.interface import Failure, ObjectDiagnosis
 from meshlab.incident.graph.logs import LogIndex
 from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses
 from meshlab.model import Topology
-from meshlab.model.parsing.coercion import dig
 from meshlab.model.profiles.deployment import CHAIN_NAMESPACE
-from meshlab.model.snapshot import Record, Snapshot
 
 MAX_LOGS = 24
 MAX_OBJECTS_PER_CAUSE = 2

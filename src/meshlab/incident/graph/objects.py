@@ -12,14 +12,14 @@ from collections.abc import Iterator
 from functools import cached_property
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_number, as_string, dig
+from meshlab.importers.snapshot import Detail, Record
+from meshlab.importers.snapshot.config_maps import CONFIG_MAP, list_config_map_uses
+from meshlab.importers.snapshot.health import unix_time
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.capture import Capture, find_controller
 from meshlab.incident.detect.coverage import CONTROLLERS
 from meshlab.incident.graph.interface import Line
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_number, as_string, dig
-from meshlab.model.snapshot import Detail, Record
-from meshlab.model.snapshot.config_maps import CONFIG_MAP, list_config_map_uses
-from meshlab.model.snapshot.health import unix_time
 
 CONTROL_PLANE_PODS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd")
 CONTROL_PLANE_LABELS = tuple(

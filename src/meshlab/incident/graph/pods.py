@@ -9,6 +9,9 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_number, as_string, dig
+from meshlab.importers.snapshot import Record
+from meshlab.importers.snapshot.health import unix_time
 from meshlab.incident.catalogue.table import Catalogue
 from meshlab.incident.detect.formatting import summarize_names
 from meshlab.incident.graph.interface import EVENT, LOG, STATUS, Explanation, Line, explain
@@ -18,9 +21,6 @@ from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses,
 from meshlab.incident.graph.progress import is_refuted, was_ready
 from meshlab.incident.parse.parsers.fallback import guess_level
 from meshlab.incident.parse.patterns import lazy_regex
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_number, as_string, dig
-from meshlab.model.snapshot import Record
-from meshlab.model.snapshot.health import unix_time
 
 RESTART_WINDOW_S = 300.0
 """The kubelet's longest back-off. A container that has run for longer is not in a crash loop."""

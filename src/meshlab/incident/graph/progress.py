@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from meshlab.base.parsing.coercion import as_number, dig
+from meshlab.importers.snapshot import Record
+from meshlab.importers.snapshot.health import replica_counts, unix_time
 from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses
-from meshlab.model.parsing.coercion import as_number, dig
-from meshlab.model.snapshot import Record
-from meshlab.model.snapshot.health import replica_counts, unix_time
 
 _SETUP_REASONS = (
     "FailedMount",

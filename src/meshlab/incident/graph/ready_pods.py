@@ -15,6 +15,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 
+from meshlab.base.parsing.coercion import as_mappings
+from meshlab.importers.snapshot import Record
+from meshlab.importers.snapshot.health import unix_time
 from meshlab.incident.catalogue.table import Catalogue
 from meshlab.incident.detect.capture import StatusCheck
 from meshlab.incident.graph.clients import REMOTE_ERROR_PATTERN, Clients
@@ -41,9 +44,6 @@ from meshlab.incident.graph.repeats import (
 )
 from meshlab.incident.parse.parsers.fallback import describes_failure
 from meshlab.incident.parse.patterns import lazy_regex
-from meshlab.model.parsing.coercion import as_mappings
-from meshlab.model.snapshot import Record
-from meshlab.model.snapshot.health import unix_time
 
 MAX_DURATION_S = 7200.0
 """An error that a Ready pod has logged for longer is a normal part of its log."""

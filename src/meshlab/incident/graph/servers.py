@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
+from meshlab.importers.snapshot.services import ServiceAddress
 from meshlab.incident.detect.capture import StatusCheck
 from meshlab.incident.detect.formatting import summarize_names
 from meshlab.incident.graph.clients import (
@@ -21,7 +22,6 @@ from meshlab.incident.graph.logs import ERROR_LEVELS, quote_messages
 from meshlab.incident.graph.objects import ONSET_S, SETTLE_S, guess_workload_name
 from meshlab.incident.graph.ready_pods import find_prelude
 from meshlab.incident.graph.repeats import find_status
-from meshlab.model.dependencies.services import ServiceAddress
 
 MIN_SHARED_WORDS = 3
 

@@ -12,6 +12,9 @@ from difflib import get_close_matches
 from functools import cached_property
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, dig
+from meshlab.importers.snapshot import Detail, Record
+from meshlab.importers.snapshot.services import ServiceAddress
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.capture import StatusCheck
 from meshlab.incident.detect.formatting import join_names, summarize_names
@@ -19,9 +22,6 @@ from meshlab.incident.graph.clients import LOOKUP_ERROR_PATTERN, ClientError, Cl
 from meshlab.incident.graph.interface import Explanation, Failure, Line, explain
 from meshlab.incident.graph.objects import ObjectIndex, guess_workload_name
 from meshlab.incident.graph.workloads import build_check
-from meshlab.model.dependencies.services import ServiceAddress
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, dig
-from meshlab.model.snapshot import Detail, Record
 
 SPEC = "a comparison of the objects"
 NO_CLIENT = "no client is seen to fail on it"

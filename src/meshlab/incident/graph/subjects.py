@@ -5,6 +5,9 @@ from __future__ import annotations
 import math
 from functools import cached_property
 
+from meshlab.importers.snapshot import Record
+from meshlab.importers.snapshot.kinds import WORKLOAD_KINDS
+from meshlab.importers.snapshot.records import resolve_namespace
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.capture import POD_CHECKS, Capture, StatusCheck, is_shutting_down
 from meshlab.incident.graph.logs import LogIndex
@@ -16,9 +19,6 @@ from meshlab.incident.graph.objects import (
 )
 from meshlab.incident.graph.progress import is_refuted
 from meshlab.incident.store.rows import EvidenceRow
-from meshlab.model.snapshot import Record
-from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
-from meshlab.model.snapshot.records import resolve_namespace
 
 SLACK_S = 5.0
 """The kubelet can still report an error this long after the object became Ready."""

@@ -8,6 +8,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mappings, as_number, as_string, dig
+from meshlab.importers.snapshot import Detail, Record
+from meshlab.importers.snapshot.health import replica_counts, unix_time
 from meshlab.incident.catalogue.table import Catalogue
 from meshlab.incident.detect.capture import STARTUP_GRACE_S, StatusCheck, is_shutting_down
 from meshlab.incident.detect.formatting import format_count, summarize_names
@@ -23,9 +26,6 @@ from meshlab.incident.graph.objects import (
     quote_event,
 )
 from meshlab.incident.graph.pods import RESTART_WINDOW_S, PodExplainer, find_seal_label, get_restart_age
-from meshlab.model.parsing.coercion import as_mappings, as_number, as_string, dig
-from meshlab.model.snapshot import Detail, Record
-from meshlab.model.snapshot.health import replica_counts, unix_time
 
 MIN_RESTARTS = 2
 """A ready pod with fewer restarts is not in a crash loop, unless it reached its memory limit."""

@@ -24,6 +24,7 @@ from meshlab.incident.impact.monitoring import iter_monitored_spans, list_probed
 from meshlab.incident.impact.service import Impact
 from meshlab.incident.impact.spans import Period, Span, merge_spans
 from meshlab.incident.record import Incident, get_service_names, has_spec, has_topology
+from meshlab.incident.store.documents import UNKNOWN_METRIC
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.model import Interval, Timeline, Topology
 
@@ -179,7 +180,7 @@ def list_unread_files(summary: Summary, impacts: Iterable[Impact]) -> list[Summa
     """Return the summary's ``unread`` files, without those whose series measured requests after all."""
     all_series = (series for impact in impacts if impact.requests for series in impact.requests.series)
     used = {series.places[0].rpartition(":")[0] for series in all_series}
-    return [file for file in summary["unread"] if file["path"] not in used]
+    return [file for file in summary["unread"] if file["path"] not in used or file["why"] != UNKNOWN_METRIC]
 
 
 def _choose_requests(

@@ -12,11 +12,11 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import group_overlapping
 from meshlab.incident.detect.formatting import format_count, summarize_names
 from meshlab.incident.episodes.scope import Summary, period, seconds, selected
 from meshlab.incident.store.events import format_rfc3339
-from meshlab.model.units import humanize_duration
 
 if TYPE_CHECKING:
     from meshlab.incident.store.templates import LogTemplate

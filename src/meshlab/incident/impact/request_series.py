@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
+from meshlab.base.messages.suggestions import suggest_names
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.chains.nodes import identify_chain
 from meshlab.incident.detect.formatting import summarize_names
@@ -17,7 +18,6 @@ from meshlab.incident.impact.selectors import StatedSeries, parse_selector
 from meshlab.incident.impact.spans import Period
 from meshlab.incident.record import Incident, get_service_names, has_spec
 from meshlab.model import InputError
-from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.profiles import CHAINS
 from meshlab.model.tables.metrics import identify_metric, load_metrics
 

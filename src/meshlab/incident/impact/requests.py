@@ -13,16 +13,12 @@ import numpy as np
 from meshlab.incident.detect.bursts import group_overlapping
 from meshlab.incident.impact.samples import Amounts, SampledSeries, differentiate_counters, integrate_gauge
 from meshlab.incident.impact.spans import Period, Source, Span
-from meshlab.model import State
+from meshlab.model.states import DEGRADED_SHARE, State, classify_failed_share
 
-MIN_FAILED_SHARE = 0.01
-"""A service is degraded while at least this share of its requests fails. Fewer errors are counted, but are normal."""
 MAX_USUAL_SHARE = 0.05
 """A service may fail up to this share on an ordinary day. It is then degraded only from twice its usual share."""
 _USUAL_SAMPLES = 5
 """So many samples show a level of errors."""
-DOWN_SHARE = 0.95
-"""It is down while at least this share fails."""
 MIN_OUTAGE_PROBES = 10
 """This many consecutive failed probes are an outage, whatever surrounds them."""
 MIN_SCATTERED_FAILURES = 3
@@ -72,7 +68,7 @@ class MeasuredRequests:
     @property
     def min_failed_share(self) -> float:
         """The share from which the service is degraded."""
-        return max(MIN_FAILED_SHARE, 2 * self.usual_share)
+        return max(DEGRADED_SHARE, 2 * self.usual_share)
 
     @property
     def proof(self) -> tuple[str, ...]:
@@ -179,12 +175,12 @@ def _find_usual_share(shares: np.ndarray) -> float:
     count = max(_USUAL_SAMPLES, len(known) // 20)
     usual = float(min(np.median(known[:count]), np.median(known[-count:])))
     has_risen = (known >= 4 * usual).sum() >= _USUAL_SAMPLES
-    return usual if has_risen and MIN_FAILED_SHARE / 2 < usual <= MAX_USUAL_SHARE else 0.0
+    return usual if has_risen and DEGRADED_SHARE / 2 < usual <= MAX_USUAL_SHARE else 0.0
 
 
 def _classify_share(share: float, min_failed_share: float) -> State | None:
     if share >= min_failed_share:
-        return State.DOWN if share >= DOWN_SHARE else State.DEGRADED
+        return classify_failed_share(share)
     return State.UP if share >= 0 else None
 
 

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 
 from meshlab.model import InputError
+from meshlab.prometheus.selector import LabelMatcher
 
 MAX_SELECTOR_LENGTH = 500
 _FORMS = ({"total", "failed"}, {"success"}, {"success", "total"}, {"error-ratio"}, {"error-ratio", "total"})
@@ -20,21 +21,16 @@ _SELECTOR_PATTERN = re.compile(rf"([^{{}}]*)(?:\{{((?:{_MATCHER},)*(?:{_MATCHER}
 
 @dataclass(frozen=True)
 class Selector:
-    """The name of a metric or the legend of a column, and PromQL's label matchers as (label, operator, value)."""
+    """The name of a metric or the legend of a column, and PromQL's label matchers."""
 
     name: str
-    matchers: tuple[tuple[str, str, str], ...] = ()
+    matchers: tuple[LabelMatcher, ...] = ()
 
     def matches(self, name: str, labels: Mapping[str, str]) -> bool:
         """Return whether it selects a series. The case of names is ignored, because tables do not keep it."""
         if self.name and self.name.lower() != name.lower():
             return False
-        for label, operator, value in self.matchers:
-            actual = labels.get(label.lower(), "")
-            is_equal = bool(re.fullmatch(value, actual)) if "~" in operator else actual == value
-            if is_equal == operator.startswith("!"):
-                return False
-        return True
+        return all(matcher.matches(labels.get(matcher.label.lower(), "")) for matcher in self.matchers)
 
 
 def parse_selector(text: str, argument: str = "requests") -> Selector:
@@ -50,7 +46,9 @@ def parse_selector(text: str, argument: str = "requests") -> Selector:
     if not match or not (match[1] or found):
         hint = """write a name, or a selector in quotes, such as 'http_requests_total{code=~"5.."}'"""
         raise InputError.single(argument, f"{text[:60]!r} is not the name of a series", hint)
-    matchers = tuple((label, operator, double or single) for label, operator, double, single in found)
+    matchers = tuple(
+        LabelMatcher(label, operator, double or single) for label, operator, double, single in found
+    )
     for label, operator, value in matchers:
         try:
             re.compile(value if "~" in operator else "")

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any, Literal
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import group_overlapping
 from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.episodes.scope import Summary
@@ -14,7 +15,6 @@ from meshlab.incident.impact.client_failures import describe_failures, measure_d
 from meshlab.incident.impact.logs import TIME_RESOLUTION_S
 from meshlab.incident.impact.spans import Disagreement, Source, Span
 from meshlab.model import State
-from meshlab.model.units import humanize_duration
 
 if TYPE_CHECKING:
     from meshlab.incident.impact.requests import MeasuredRequests

@@ -17,7 +17,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from meshlab.gc_tuning import reduce_gc_frequency
+from meshlab.base.gc_tuning import reduce_gc_frequency
+from meshlab.base.parsing import read_json
 from meshlab.incident.collect.observe.samples import read_samples
 from meshlab.incident.live_analysis.blackouts import build_timeline_without_blackouts
 from meshlab.incident.live_analysis.status import (
@@ -29,9 +30,8 @@ from meshlab.incident.live_analysis.status import (
 from meshlab.incident.rank.simulation.explain import explain
 from meshlab.incident.rank.simulation.hypotheses import SimulationCache
 from meshlab.incident.record import HEADER_FILE, SAMPLES_FILE, TOPOLOGY_FILE
-from meshlab.model.parsing import read_json
-from meshlab.model.spec import load
-from meshlab.parameters import Parameters
+from meshlab.model.spec import load_stored
+from meshlab.simulate.parameters import Parameters
 
 AnalysisUpdate = Mapping[str, Any]
 
@@ -101,7 +101,7 @@ class _AnalysisWorker:
 
 def stream_states(folder: Path) -> Iterator[AnalysisUpdate]:
     """Yield the current state of a recording indefinitely."""
-    topology = load(folder / TOPOLOGY_FILE)
+    topology = load_stored(folder / TOPOLOGY_FILE)
     while True:
         samples = read_samples(folder / SAMPLES_FILE)
         yield summarize_state(samples, build_timeline_without_blackouts(samples, topology), topology)
@@ -111,7 +111,7 @@ def stream_rankings(folder: Path) -> Iterator[AnalysisUpdate]:
     """Yield the current ranking of causes indefinitely."""
     if sys.platform != "win32":
         os.nice(RANKING_NICENESS)
-    topology = load(folder / TOPOLOGY_FILE)
+    topology = load_stored(folder / TOPOLOGY_FILE)
     # The "embedded" profile means that the emulated cluster is being recorded, which has its own timings.
     embedded = read_json(folder / HEADER_FILE, "start a new recording")["about"].get("profile") == "embedded"
     parameters = Parameters.embedded() if embedded else None

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from meshlab.capacity.advise import Advice
 from meshlab.incident.advise.condition import advise_on_condition, infer_condition_from_recording
 from meshlab.incident.advise.recorded_causes import serialize_explanation
 from meshlab.incident.collect.observe.samples import WatchSamples
@@ -16,7 +17,6 @@ from meshlab.incident.live_analysis.blackouts import find_blackouts, is_blackout
 from meshlab.incident.rank.simulation.explain import Explanation
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.model import State, Timeline, Topology
-from meshlab.planning.advise import Advice
 
 StatusDocument = Mapping[str, Any]
 

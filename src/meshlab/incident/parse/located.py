@@ -15,7 +15,7 @@ from meshlab.incident.parse.blocks import (
     LineBlock,
     clean_line,
 )
-from meshlab.incident.parse.parsers.interface import LogRecord, Reader, parse_json_object
+from meshlab.incident.parse.parsers.interface import LogParser, LogRecord, parse_json_object
 from meshlab.incident.parse.parsers.shapes import CRI_PREFIX, ShapeMatches
 from meshlab.incident.parse.timestamps import ParsedTimestamp
 
@@ -49,7 +49,7 @@ class LocatedRecord(NamedTuple):
     lines: int
     offset: int
     length: int
-    deferred_parser: Reader | None = None
+    deferred_parser: LogParser | None = None
     form: str = ""
 
     def parse_fully(self) -> LogRecord:
@@ -61,14 +61,14 @@ class LocatedRecord(NamedTuple):
         )
 
 
-def parse_deferred_bytes(reader: Reader, line: bytes, number: int) -> LogRecord:
+def parse_deferred_bytes(reader: LogParser, line: bytes, number: int) -> LogRecord:
     """Fully parse a raw line that took the fast path."""
     text = clean_line(line.decode("utf-8", "surrogateescape"), number)
     prefix = CRI_PREFIX.match(text)
     return parse_deferred_text(reader, text[prefix.end() :] if prefix else text)
 
 
-def parse_deferred_text(reader: Reader, text: str) -> LogRecord:
+def parse_deferred_text(reader: LogParser, text: str) -> LogRecord:
     """Fully parse a decoded, unwrapped line that took the fast path."""
     item = parse_json_object(text)
     record = reader.parse_line(text) if item is None else next(iter(reader.parse_item(item) or ()), None)
@@ -101,7 +101,7 @@ class LineRun(NamedTuple):
     matches: ShapeMatches
     begin: int
     end: int
-    readers: Mapping[str, Reader]
+    readers: Mapping[str, LogParser]
 
     @property
     def indices(self) -> slice:

@@ -10,7 +10,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from meshlab.incident.parse.parsers.interface import LogRecord, as_object_list
+from meshlab.base.parsing.coercion import as_mappings
+from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.model.profiles import CHAIN_BY_PROGRAM, CHAINS
 
 if TYPE_CHECKING:
@@ -212,7 +213,7 @@ class NameResolver:
             self.roles[str(fields["name"])] = "control-plane"
         if "server" in fields:
             self._observe_vault_server(fields["server"], fields.get("address"))
-            for server in as_object_list(fields.get("servers")):
+            for server in as_mappings(fields.get("servers")):
                 self._observe_vault_server(server.get("id"), server.get("address"))
 
     def _observe_vault_server(self, server: object, address: object) -> None:

@@ -1,6 +1,6 @@
 """Split a log file into parsed records.
 
-Each line is accepted by a parser (a `Reader`), joined to a multi-line record, or counted as unparsed. Wrappers,
+Each line is accepted by a `LogParser`, joined to a multi-line record, or counted as unparsed. Wrappers,
 such as the prefixes that a container runtime or the journal adds, are removed layer by layer. Routine lines
 whose layout ("shape") has been seen before take the fast path in `parsers.shapes`, which defers parsing their
 message and fields.
@@ -46,7 +46,7 @@ from meshlab.incident.parse.parsers.fallback import (
     is_table_header,
     make_unparsed_record,
 )
-from meshlab.incident.parse.parsers.interface import LogParser, LogRecord, Reader
+from meshlab.incident.parse.parsers.interface import LogParser, LogRecord
 from meshlab.incident.parse.parsers.shapes import ShapeCache
 from meshlab.incident.parse.tolerant import TolerantReader
 
@@ -90,10 +90,10 @@ class _PartialLine(NamedTuple):
 class FileParser:
     """Parses one file with a list of parsers. `counts` is complete after the last record is yielded."""
 
-    def __init__(self, readers: Sequence[Reader], max_listed: int = MAX_LISTED_UNPARSED) -> None:
+    def __init__(self, readers: Sequence[LogParser], max_listed: int = MAX_LISTED_UNPARSED) -> None:
         self.counts = LineCounts()
         self._max_listed = max_listed
-        self._readers: tuple[Reader, ...] = tuple(
+        self._readers: tuple[LogParser, ...] = tuple(
             TolerantReader(reader.for_new_file(), self.counts.parser_errors) for reader in readers
         )
         fast_path_names = {

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple, NotRequired, TypedDict
 
-from meshlab.model.units import humanize_bytes, humanize_duration
+from meshlab.base.units import humanize_bytes, humanize_duration
 
 if TYPE_CHECKING:
     import numpy as np

@@ -7,7 +7,7 @@ from datetime import UTC, date, datetime
 from functools import lru_cache
 from typing import NamedTuple
 
-from meshlab.model.units import DURATION_TERM, GO_UNITS, sum_duration
+from meshlab.base.units import DURATION_TERM, GO_UNITS, sum_duration
 
 LEAP_YEAR = 2000
 """The placeholder for an unknown year. It is a leap year so that 29 February is valid."""

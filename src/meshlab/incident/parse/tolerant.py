@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 
-from meshlab.incident.parse.parsers.interface import Item, LogRecord, Reader
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord
 from meshlab.incident.parse.parsers.shapes import LineShape
 from meshlab.incident.parse.timestamps import MAX_DURATION_S, MAX_PLAUSIBLE_TIME, MIN_PLAUSIBLE_TIME
 
@@ -13,13 +13,13 @@ _MALFORMED_INPUT_ERRORS = (ArithmeticError, AttributeError, LookupError, TypeErr
 """Raised by input such as a 5,000-digit number, a missing key, or a list in place of a string."""
 
 
-class TolerantReader(Reader):
+class TolerantReader(LogParser):
     """Wraps a parser so that it declines malformed input instead of raising.
 
     An exception can also be a bug, so `errors` counts them. Their messages can quote secrets and are left out.
     """
 
-    def __init__(self, reader: Reader, errors: Counter[str] | None = None) -> None:
+    def __init__(self, reader: LogParser, errors: Counter[str] | None = None) -> None:
         self.name = reader.name
         self._reader = reader
         self.errors = Counter[str]() if errors is None else errors
@@ -27,7 +27,7 @@ class TolerantReader(Reader):
     def _count(self, error: Exception) -> None:
         self.errors[f"{self.name}: {type(error).__name__}"] += 1
 
-    def for_new_file(self) -> Reader:
+    def for_new_file(self) -> LogParser:
         return TolerantReader(self._reader.for_new_file())
 
     def parse_line(self, text: str) -> LogRecord | None:

@@ -35,10 +35,10 @@ from meshlab.incident.rank.simulation.window import (
 from meshlab.incident.record import Incident
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import State
-from meshlab.simulate import Fault as SimulatorFault
+from meshlab.simulate.scenario.scenario import Fault as SimulatorFault
 
 if TYPE_CHECKING:
-    from meshlab.parameters import Parameters
+    from meshlab.simulate.parameters import Parameters
 
 SOON_S, EARLY_S, AFTER_S = 12.0, 120.0, 30.0
 """A finding matches a fault that starts up to `SOON_S` later (`EARLY_S` if announced), or `AFTER_S` earlier."""

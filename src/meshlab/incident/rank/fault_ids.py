@@ -10,8 +10,8 @@ from meshlab.incident.rank.simulation.candidates import Candidate, candidates
 from meshlab.incident.rank.simulation.explain import Cause
 from meshlab.model import Topology
 from meshlab.model.components import Service
-from meshlab.simulate import Fault as SimulatorFault
 from meshlab.simulate.scenario.kinds.interface import KUBELET
+from meshlab.simulate.scenario.scenario import Fault as SimulatorFault
 
 
 def classify_fault(fault: SimulatorFault, topology: Topology) -> str:

@@ -8,22 +8,22 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.observe.timeline_builder import find_initial_leaders
 from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding
 from meshlab.incident.rank.combined import PEER_REPORTED_FAULTS
 from meshlab.incident.rank.simulation.pairs import get_fault_machines
-from meshlab.incident.record import Incident
-from meshlab.incident.record import get_service_names as get_service_names
+from meshlab.incident.record import Incident, get_service_names
 from meshlab.incident.record import has_spec as has_spec
 from meshlab.incident.record import has_topology as has_topology
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import RaftGroup, State, Topology
 from meshlab.model.spec import reference
-from meshlab.model.units import humanize_duration
-from meshlab.simulate import Fault, Scenario, parse_scenario
 from meshlab.simulate.scenario.checks import check_faults
+from meshlab.simulate.scenario.file import parse_scenario
 from meshlab.simulate.scenario.kinds.interface import KUBELET
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 BEFORE_S = 10.0
 """A scenario starts this long before its fault."""

@@ -8,19 +8,20 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
+from meshlab.base.errors import Problem
+from meshlab.base.messages.suggestions import suggest_names
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.formatting import join_names
 from meshlab.incident.episodes.scope import SHARED_CAUSE, Summary, seconds
 from meshlab.incident.graph.objects import guess_workload_name
 from meshlab.incident.rank.scenario import BEFORE_S, SharedCauses
 from meshlab.model import InputError, Topology
-from meshlab.model.errors import Problem
-from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.platform.chain_names import get_pod_name, name_replicas
-from meshlab.model.units import humanize_duration
-from meshlab.simulate import Fault, Scenario, load_scenario
 from meshlab.simulate.scenario.dump import dump_fault
+from meshlab.simulate.scenario.file import load_scenario
 from meshlab.simulate.scenario.kinds.table import KINDS
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 Pods = Mapping[str, tuple[str, str]]
 """The component and the machine of each pod, by its name."""

@@ -9,8 +9,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from meshlab.incident.store.rows import EvidenceRow
-from meshlab.reporting.blocks import (
+from meshlab.base.reporting.blocks import (
     Block,
     Code,
     Definitions,
@@ -23,6 +22,7 @@ from meshlab.reporting.blocks import (
     Text,
     to_plain_text,
 )
+from meshlab.incident.store.rows import EvidenceRow
 
 RANKING, REPLAY, COUNTERFACTUALS = SIMULATIONS = ("sim-ranking", "sim-replay", "sim-otherwise")
 """The citations that refer to a simulation instead of a log line."""

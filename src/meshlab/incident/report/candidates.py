@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model import InputError, Site, Topology
 from meshlab.model.components import Component, Uplink
-from meshlab.simulate import Scenario
+from meshlab.simulate.scenario.scenario import Scenario
 
 if TYPE_CHECKING:
-    from meshlab.planning.explore.chains.steps import Step
+    from meshlab.capacity.explore.chains.steps import Step
 
 Change = Callable[[Topology], Topology]
 RETRY_CAVEAT = "a proxy repeats only errors with the status 500, 502, 503 or 504"
@@ -101,7 +101,7 @@ def _is_priced(step: Step) -> bool:
 
 
 def _list_steps(topology: Topology, chain: str, assumed: Sequence[Component]) -> list[Step]:
-    from meshlab.planning.explore.chains.steps import list_one_step_changes
+    from meshlab.capacity.explore.chains.steps import list_one_step_changes
 
     if assumed and assumed[0].name not in topology:
         topology = reduce(Topology.with_component, assumed, topology)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from meshlab.model.masking.text import mask_text
+from meshlab.base.masking.text import mask_text
 
 _USER_ID = r"[UWB](?:0[A-Z\d]{1,11}|(?=[A-Z]*\d)[A-Z\d]{8,11})"
 _NOTICE_PATTERN = re.compile(

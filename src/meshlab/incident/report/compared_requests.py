@@ -14,11 +14,12 @@ from functools import cached_property
 
 import numpy as np
 
-from meshlab.incident.impact.requests import MIN_FAILED_SHARE, MeasuredRequests
+from meshlab.base.units import humanize_duration
+from meshlab.incident.impact.requests import MeasuredRequests
 from meshlab.incident.impact.service import format_requests
 from meshlab.incident.impact.spans import Source
-from meshlab.model.units import humanize_duration
-from meshlab.planning.latency.chains.course import RequestCourse, RequestRow
+from meshlab.model.states import DEGRADED_SHARE
+from meshlab.simulate.requests.course import RequestCourse, RequestRow
 
 TOLERANCE_SHARE = 0.25
 """By how much the failed seconds may differ. The request model is no more exact."""
@@ -65,7 +66,7 @@ class ComparedRequests:
         failed = [row.duration_s * row.failed_fraction for row in self.rows]
         starts = [self.zero + row.time_s for row in self.rows]
         steps = np.diff(np.interp(self.measured.edges, starts, np.cumsum([0.0, *failed[:-1]])))
-        is_counted = np.isfinite(self.measured.shares) & (steps >= MIN_FAILED_SHARE * self.measured.seconds)
+        is_counted = np.isfinite(self.measured.shares) & (steps >= DEGRADED_SHARE * self.measured.seconds)
         return np.where(is_counted, steps, 0.0)
 
     @cached_property

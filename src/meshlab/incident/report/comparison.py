@@ -10,6 +10,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple
 
+from meshlab.base.reporting.blocks import Statement
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import group_by, group_overlapping
 from meshlab.incident.detect.chains.outages import FAULT_BY_STATE
 from meshlab.incident.detect.chains.replicas import read_intervals
@@ -31,11 +33,9 @@ from meshlab.incident.report.replay_check import ReplayCheck
 from meshlab.model import Interval, State, Timeline, Topology
 from meshlab.model.chains.states import MIN_LIMIT_S, ReplicaState
 from meshlab.model.platform.chain_names import get_pod_name, name_replicas
-from meshlab.model.units import humanize_duration
-from meshlab.planning.latency.chains.course import follow_requests
-from meshlab.planning.latency.chains.model import describe_unknown_requests
-from meshlab.reporting.blocks import Statement
-from meshlab.simulate import Prediction
+from meshlab.simulate.requests.course import apply_requests, follow_requests
+from meshlab.simulate.requests.model import describe_unknown_requests
+from meshlab.simulate.run.prediction import Prediction
 
 TOLERANCE_SHARE = 0.2
 """By how much of an outage the replay may differ. Stated times and simulated catch-up speeds are no more exact. [E]"""
@@ -219,12 +219,8 @@ def compare(
     symptoms += _compare_vault_pods(vault_pods, summary, runs, zero)
     symptoms += _compare_scraped_machines(summary, topology, runs, zero)
     predicted = _add_replicas(prediction.typical(), topology)
-    outlooks = dict(prediction.services)
-    for course in (compared.course for compared in requests.values()):
-        outlooks |= {
-            name: course.add_unready_time(outlooks[name]) for name in course.chain.service.workload_names
-        }
-    prediction = replace(prediction, services=outlooks)
+    seen = apply_requests(prediction, (compared.course for compared in requests.values()))
+    prediction = replace(prediction, services=seen.services)
     return Comparison(impact, prediction, observed, predicted, tuple(symptoms), requests=requests)
 
 

@@ -23,6 +23,9 @@ from functools import cached_property, partial, reduce
 from statistics import median
 from typing import TYPE_CHECKING, NamedTuple
 
+from meshlab.base.units import humanize_duration
+from meshlab.capacity.cost import monthly_cost
+from meshlab.capacity.explore.dimensions import DIMENSIONS
 from meshlab.incident.impact.service import format_requests
 from meshlab.incident.rank.scenario import SharedCauses, find_affected_voters
 from meshlab.incident.report.candidates import Candidate, Change, list_chain_candidates
@@ -35,16 +38,14 @@ from meshlab.incident.report.designs import (
 )
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import InputError, Topology
-from meshlab.model.units import humanize_duration
-from meshlab.planning.cost import monthly_cost
-from meshlab.planning.explore.dimensions import DIMENSIONS
-from meshlab.planning.latency.chains.course import RequestCourse, follow_requests
-from meshlab.simulate import Prediction, Scenario
+from meshlab.simulate.requests.course import RequestCourse, follow_requests
+from meshlab.simulate.run.prediction import Prediction
 from meshlab.simulate.scenario.kinds.requests import RequestFaultKind
 from meshlab.simulate.scenario.kinds.table import KINDS
+from meshlab.simulate.scenario.scenario import Scenario
 
 if TYPE_CHECKING:
-    from meshlab.parameters import Parameters
+    from meshlab.simulate.parameters import Parameters
 
 REPLICATES = 40
 MIN_EFFECT_S = 1.0
@@ -145,13 +146,10 @@ class _Run:
         return follow_requests(self.design, self.prediction)
 
     def list_downtimes(self, service: str) -> list[float]:
-        """Return the downtime in each replicate. A chain's includes any time without a Ready replica."""
-        downtimes = [timeline.downtime(service) for timeline in self.prediction.timelines]
-        if service not in self.courses:
-            return downtimes
-        return [
-            down_s + run.unready_s for down_s, run in zip(downtimes, self.courses[service].runs, strict=True)
-        ]
+        """Return the downtime in each replicate. A chain is down by the share of its requests that fails."""
+        if course := self.courses.get(service):
+            return [sum(span.length for span in run.states if not span.state.serving) for run in course.runs]
+        return [timeline.downtime(service) for timeline in self.prediction.timelines]
 
     def only_fails_over(self, chain: str) -> bool:
         """Return whether a chain stays up, and its remaining replicas answer all requests."""
@@ -346,7 +344,7 @@ def _predict(
     parameters: Parameters | None, replicates: int, seed: int, design: Topology, scenario: Scenario
 ) -> _Run:
     """Simulate a scenario on a design. An initial leader that is not a voter in this design is dropped."""
-    from meshlab.simulate import simulate
+    from meshlab.simulate.run.run import simulate
 
     voters = {group.name: group.voters for group in design.raft_groups}
     leaders = {group: name for group, name in scenario.initial.items() if name in voters.get(group, ())}

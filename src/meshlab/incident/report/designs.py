@@ -12,8 +12,8 @@ from meshlab.incident.detect.formatting import join_names
 from meshlab.incident.rank.scenario import SharedCauses
 from meshlab.model import Topology
 from meshlab.model.profiles.clients import get_deployment
-from meshlab.simulate import Fault, Scenario
 from meshlab.simulate.scenario.checks import check_faults
+from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 
 class Drawbacks(NamedTuple):

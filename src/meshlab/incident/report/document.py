@@ -5,21 +5,20 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Any
 
+from meshlab.base.reporting.blocks import Section, Sentence
 from meshlab.incident.collect.files.store import SOURCES
 from meshlab.incident.detect.formatting import summarize_names
 from meshlab.incident.rank.simulation.replay import Outage
 from meshlab.incident.report import sections
 from meshlab.incident.report.actions import Action
 from meshlab.incident.report.blocks import Page, anonymize_accounts
-from meshlab.incident.report.counterfactuals import Counterfactual
 from meshlab.incident.report.facts import WRITTEN, ReportFacts
 from meshlab.incident.report.main_pages import build_main_pages
 from meshlab.incident.report.page_limit import LINE_WIDTH, estimate_lines
 from meshlab.incident.report.quotes import read_quotes
 from meshlab.incident.report.timeline import IncidentTimeline, build_timeline
 from meshlab.incident.store.rows import EvidenceRow
-from meshlab.model import Timeline, Topology
-from meshlab.reporting.blocks import Section, Sentence
+from meshlab.model import Topology
 
 
 @dataclass(frozen=True)
@@ -38,19 +37,6 @@ class Report(Page):
     def actions(self) -> tuple[Action, ...]:
         return self.facts.actions
 
-    @property
-    def tried(self) -> tuple[Counterfactual, ...] | None:
-        """The counterfactuals; None if the cause was not simulated."""
-        return self.facts.counterfactuals
-
-    @property
-    def observed(self) -> Timeline:
-        return self.facts.compared[0] if self.facts.compared else self.facts.incident.timeline.shifted(0.0)
-
-    @property
-    def predicted(self) -> Timeline | None:
-        return self.facts.compared[1] if self.facts.compared else None
-
     def to_dict(self) -> dict[str, Any]:
         return {
             "title": self.title,
@@ -60,13 +46,13 @@ class Report(Page):
         }
 
 
-def build_report(facts: ReportFacts, *, author: str = "") -> Report:
+def build_report(facts: ReportFacts) -> Report:
     """Return the two pages followed by the appendix, whose sections without content are left out."""
     incident = facts.incident
     timeline = build_timeline(facts)
     title = facts.written.get("title") or _make_title(facts)
     owner = f"Owner: {facts.written['owner']}" if facts.written.get("owner") else ""
-    subtitle = " · ".join(filter(None, (_describe_period(facts), owner, author)))
+    subtitle = " · ".join(filter(None, (_describe_period(facts), owner)))
     heading_lines = 1.5 * estimate_lines(title, width=LINE_WIDTH / 1.8) + estimate_lines(subtitle)
     pages = build_main_pages(facts, timeline, heading_lines)
     about = Sentence(f"{facts.subtitle}. Times are in UTC, unless a table names another zone.")

@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from meshlab.base.reporting.blocks import Section, Statement
 from meshlab.incident.report.replay_check import ReplayCheck
-from meshlab.reporting.blocks import Section, Statement
 
 if TYPE_CHECKING:
     from meshlab.incident.impact.assessment import IncidentImpact

@@ -7,13 +7,12 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import NamedTuple
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.impact.service import BUDGET_S, MAX_UNOBSERVED_S
-from meshlab.incident.impact.service import format_budget_share as format_budget_share
 from meshlab.incident.rank.simulation.explain import Explanation, LoggedCause
 from meshlab.incident.rank.simulation.replay import Outage
 from meshlab.incident.report.actions import Action
 from meshlab.model import State, Timeline, Topology
-from meshlab.model.units import humanize_duration
 
 MIN_UNCERTAINTY_S = 0.001
 """A probe over a network cannot date an event more precisely."""

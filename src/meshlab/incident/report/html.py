@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from meshlab.base.reporting.blocks import Document, Link
+from meshlab.base.reporting.html import html_report
 from meshlab.incident.report.blocks import SIMULATION_LABELS, Page, define_quotes, make_anchor
-from meshlab.reporting.blocks import Document, Link
-from meshlab.reporting.html import html_report
 
 
 def html(report: Page, figures: Mapping[str, bytes | str], script: str = "") -> str:

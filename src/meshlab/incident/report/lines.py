@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.reporting.blocks import Figure
 from meshlab.incident.detect.formatting import shorten_text
 from meshlab.incident.store.events import iter_events_at
 from meshlab.incident.store.store import ENTRIES_FILE, RESOLUTIONS_FILE, EntryResolution, read_columns
-from meshlab.reporting.blocks import Figure
 
 if TYPE_CHECKING:
     import numpy as np

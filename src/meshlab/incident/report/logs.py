@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import group_bursts
 from meshlab.incident.store.rows import EvidenceRow
-from meshlab.model.units import humanize_duration
 
 GAP_S = 60.0
 """Similar lines at most this many seconds apart form one burst."""

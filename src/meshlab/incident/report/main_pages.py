@@ -8,6 +8,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from meshlab.base.reporting.blocks import (
+    Block,
+    Code,
+    Figure,
+    Section,
+    Sentence,
+    Statement,
+    Table,
+    to_plain_text,
+)
 from meshlab.incident.detect.formatting import format_count, join_names, shorten_text, summarize_names
 from meshlab.incident.report.actions import Action
 from meshlab.incident.report.blocks import COUNTERFACTUALS, REPLAY, build_table
@@ -19,7 +29,6 @@ from meshlab.incident.report.log_lines import format_log_line
 from meshlab.incident.report.page_limit import count_fitting, estimate_lines
 from meshlab.incident.report.response import Response, tabulate_response
 from meshlab.incident.report.timeline import IncidentTimeline, format_time_range
-from meshlab.reporting.blocks import Block, Code, Figure, Section, Sentence, Statement, Table, to_plain_text
 
 OVERVIEW = "overview"
 """The name of the one figure."""

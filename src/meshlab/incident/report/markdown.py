@@ -7,10 +7,10 @@ from os.path import relpath
 from pathlib import Path
 from urllib.parse import quote
 
+from meshlab.base.messages.sanitize import sanitize_text
+from meshlab.base.reporting.blocks import Document, Link
+from meshlab.base.reporting.markdown import markdown_report
 from meshlab.incident.report.blocks import SIMULATION_LABELS, SIMULATIONS, Page, define_quotes, make_anchor
-from meshlab.model.messages.sanitize import sanitize_text
-from meshlab.reporting.blocks import Document, Link
-from meshlab.reporting.markdown import markdown_report
 
 
 def markdown(

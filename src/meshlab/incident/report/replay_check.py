@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from meshlab.reporting.blocks import Statement
+from meshlab.base.reporting.blocks import Statement
 
 
 @dataclass(frozen=True)

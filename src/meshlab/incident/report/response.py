@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
+from meshlab.base.reporting.blocks import Table
 from meshlab.incident.episodes.scope import seconds
 from meshlab.incident.report.facts import DETECTION, RESPONSE, WRITTEN, Milestone, ReportFacts
-from meshlab.reporting.blocks import Table
 
 EARLY_WARNING_S = 600.0
 """An alert at most this long before the start is taken to be about the incident."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
+from meshlab.base.reporting.blocks import Section, Statement, Table
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.formatting import join_names
 from meshlab.incident.impact.service import format_requests
@@ -17,8 +19,6 @@ from meshlab.incident.report.counterfactuals import (
     Counterfactual,
     Quantiles,
 )
-from meshlab.model.units import humanize_duration
-from meshlab.reporting.blocks import Section, Statement, Table
 
 TITLE = "Counterfactuals"
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from meshlab.base.reporting.blocks import Section
 from meshlab.incident.report import savings
 from meshlab.incident.report.blocks import build_table
 from meshlab.incident.report.facts import ReportFacts
 from meshlab.incident.report.lines import EVERY_LINE
 from meshlab.incident.report.logs import fold_bursts
 from meshlab.incident.store.store import ENTRIES_FILE
-from meshlab.reporting.blocks import Section
 
 AUTOMATIC = frozenset({"election", "restart", "eviction", "unseal", "leader-transfer", "membership"})
 """The kinds of events that the cluster causes by itself."""

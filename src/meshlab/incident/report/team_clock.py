@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.clocks.zones import get_tzinfo
 from meshlab.incident.episodes.scope import Summary, selected
-from meshlab.model.units import humanize_duration
 
 MAX_SPAN_WITH_SECONDS_S = 20 * 60
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
+from meshlab.base.units import parse_go_duration
 from meshlab.incident.parse.patterns import lazy_regex
-from meshlab.model.units import parse_go_duration
 
 _FIELD_PATTERN = lazy_regex(
     r"""(?<![\w./-])(?P<name>[A-Za-z_][\w.-]*+)["']?(?:[=:]\ *+|\ ++)["'(]?

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from meshlab.model.units import humanize_duration
+from meshlab.base.units import humanize_duration
 
 MAX_UNFOLDED_LINES = 500
 """This many similar lines are kept individually, so counts up to this limit are exact."""

@@ -9,36 +9,64 @@ again gives the same messages.
 
 from __future__ import annotations
 
+import logging
 import math
+import re
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
+from meshlab.base.errors import Problem
+from meshlab.base.messages.sanitize import format_count
+from meshlab.base.parsing.archives.walker import StreamedFile
+from meshlab.base.parsing.streams import ByteStream
+from meshlab.base.parsing.table import decode_table
 from meshlab.incident.clocks.file_zones import FileZones
-from meshlab.incident.collect.files import UnreadFile
-from meshlab.incident.collect.files.content_types import HEAD_BYTES, convert_to_utf8, normalize_line_endings
+from meshlab.incident.collect.files import UnreadFile, open_evidence
+from meshlab.incident.collect.files.content_types import Utf8Stream, normalize_line_endings
 from meshlab.incident.collect.files.layouts import infer_origin
 from meshlab.incident.parse.timestamps import DAY_S
 from meshlab.incident.store import slack
-from meshlab.incident.store.notes import EXCERPT_NOTICE, Note, is_chat, parse_notes
+from meshlab.incident.store.notes import EXCERPT_NOTICE, Note, is_chat, parse_notes, read_notes
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.model import InputError
-from meshlab.model.messages.sanitize import format_count
-from meshlab.model.parsing import read_bytes
-from meshlab.model.parsing.archives.walker import StreamedFile
-from meshlab.model.parsing.streams import ByteStream
-from meshlab.model.parsing.table import decode_table
 
+_LOG = logging.getLogger(__name__)
 MARGIN_S = 3600.0
 """A team discusses the trigger before an incident, and confirms the recovery after it."""
 MAX_EVIDENCE_S = 31 * DAY_S
 """The longest period that can be stated. Evidence can date things that are far older, such as a node's creation."""
 _PEEK_BYTES = 1 << 20
 """Enough for a message with all its attachments."""
-_SAMPLE_LENGTH = 1 << 15
-"""The part of a text that decides whether it is a chat."""
 _PERIOD_HINT = "to choose the period, read the export with a statement, or with --since and --until"
+_UNFILTERED_REASON = (
+    "had a chat whose messages cannot be selected by time, so it is not stored: "
+    "save the incident's messages as chat.txt, each with its date, time and author"
+)
+_STRUCTURED_CHATS = (
+    (  # JSON
+        r"\A\W*\{",
+        r'"(?:author|sender\w*|from|creator|u|user(?:_id|name)?)"\s*:',
+        r'"(?:content|text|body|msg|message)"\s*:',
+        r'"(?:messages|posts?|guild|channel\w*|chat_?id|room_?id|rid|stream_id|user_profile)"\s*:'
+        r'|"type"\s*:\s*"message"|"ts"\s*:\s*"\d{10}\.',
+        r'\A(?![\s\S]*"(?:level|lvl|severity|apiVersion|jsonrpc|incident|event_type|eventSource|alerts|__CURSOR)"\s*:)',
+    ),
+    (  # HTML
+        r"\A\W*(?:!doctype html|html)",
+        r'class="[^"]{0,200}(?:message|chatlog|EventTile)',
+        r'class="[^"]{0,200}(?:author|sender|from_name|Profile)',
+    ),
+    (  # CSV
+        r'\A(?:.{0,500}[,;\t])?\W?(?:author|sender|from|user ?name)[\w ]{0,6}"?[,;\t]',
+        r'\A.{0,500}[,;\t]"?(?:content|text|body|message)"?(?:[,;\t]|\r?\n)',
+        r"\A(?!.{0,500}\b(?:level|severity|host|pod)\b)",
+    ),
+    (r"(?m)^--- (?:Log opened|Day changed) ", r"(?m)^\d\d:\d\d(?::\d\d)? <"),  # Irssi
+)
+"""A file is a chat if it matches all regexes of a row: it has authors and texts, and no field of a log."""
 
 Period = tuple[float, float]
 
@@ -74,22 +102,39 @@ def choose_period(requested: Period, stated: Period | None, evidence: Period) ->
     )
 
 
-def select_notes(path: Path, notes: list[Note], stated: Period) -> list[Note]:
-    """Return those notes of a file that may be stored: all of a timeline, but of a chat only the period's.
+def select_notes(path: Path, stated: Period | None, *, near: float | None, zone: str) -> list[Note]:
+    """Return the notes that may be stored: all of a timeline, but of a chat export only the period's.
+
+    An export can be a file, a folder or an archive. For `near` and `zone`, see `read_notes`.
 
     Raises
     ------
     InputError
-        The file is a chat without a message in the period.
+        The path has no notes, or is a chat that is refused or has no message in the period.
     """
-    text = decode_table(read_bytes(path), str(path))
-    if not (slack.has_messages(text) or is_chat(path.name, text[:_SAMPLE_LENGTH])):
-        return notes
-    first, last = choose_period(UNBOUNDED_WINDOW, stated, UNBOUNDED_WINDOW)
-    selected = [note for note in notes if first <= note.time <= last]
-    if not selected:
-        raise InputError.single(path, f"has no message {_describe_period((first, last))}", "check the period")
-    return selected
+    chats = ChatExports(FileZones(zone, {}))
+    others: list[bytes] = []
+
+    def consume(file: StreamedFile) -> bool:
+        if not chats.take(file) and not path.is_dir():
+            others.append(b"".join(file.stream.iter_chunks()))  # A pipe cannot be read again.
+        return True
+
+    with TemporaryDirectory(prefix="meshlab-") as scratch:
+        importer = open_evidence([path], Path(scratch), divert=consume)
+        list(importer)
+    if not chats.has_files:
+        if len(others) != 1:
+            return read_notes(path, near=near, zone=zone)
+        return parse_notes(decode_table(others[0], str(path)), str(path), near=near, zone=zone)
+    excerpts, notices = chats.select(choose_period(UNBOUNDED_WINDOW, stated, UNBOUNDED_WINDOW))
+    notices += importer.skipped
+    if not excerpts:
+        raise InputError(Problem(notice.name, 0, 0, notice.reason) for notice in notices)
+    for notice in notices:
+        _LOG.warning("%s %s.", *notice)
+    texts = ((b"".join(file.stream.iter_chunks()).decode(), file.names[0]) for file in excerpts)
+    return [note for text, name in texts for note in parse_notes(text, name, near=near, zone=zone)]
 
 
 class ChatExports:
@@ -101,25 +146,35 @@ class ChatExports:
         self._texts: list[tuple[tuple[str, ...], str]] = []
         self._metadata_names: list[str] = []
         self._damaged_names: list[str] = []
+        self._refused_names: list[str] = []
+        self._blank_messages: list[tuple[str, float]] = []
+        self._encoding_notices: list[UnreadFile] = []
 
     @property
     def has_files(self) -> bool:
         """Whether `take` has consumed any file."""
-        return bool(self._slack_days or self._texts or self._metadata_names)
+        return bool(self._slack_days or self._texts or self._metadata_names or self._refused_names)
 
     def take(self, file: StreamedFile) -> bool:
         """Consume a file and return True if it is part of a chat export."""
         name = file.names[0]
         start = file.stream.peek(_PEEK_BYTES)
-        head = _decode([start], start)
+        head = _decode([start])
         if slack.is_metadata(name, head):
             self._metadata_names.append(name)
             return True
         is_slack = slack.has_messages(head)
-        # The log of a pod can have any name.
-        if not is_slack and (not is_chat(name, head[:_SAMPLE_LENGTH]) or "pod" in infer_origin(name)[0]):
+        if not is_slack and "pod" in infer_origin(name)[0]:  # The log of a pod can have any name.
             return False
-        text = _decode(file.stream.iter_chunks(), start)
+        if not is_slack and _is_structured_chat(head):
+            self._refused_names.append(name)
+            return True
+        if not is_slack and not is_chat(name, head):
+            return False
+        utf8 = Utf8Stream(file.stream.iter_chunks(), start)
+        text = _decode(utf8)
+        if replaced := utf8.describe_replaced():
+            self._encoding_notices.append(UnreadFile(name, replaced))
         if file.stream.damage or (is_slack and slack.is_damaged(text)):
             self._damaged_names.append(name)
         if is_slack:
@@ -127,6 +182,7 @@ class ChatExports:
                 _Message(float(one.timestamp), one.line, one.to_json()) for one in slack.list_messages(text)
             ]
             self._slack_days.append(_Chat(file.names, messages))
+            self._blank_messages += [(name, time) for time in slack.list_blank_times(text)]
         else:
             self._texts.append((file.names, text))
         return True
@@ -136,7 +192,7 @@ class ChatExports:
 
         Without a period, a chat of at most one day is taken to be the incident's. Of a longer one, nothing is kept.
         """
-        notices: list[UnreadFile] = []
+        notices = list(self._encoding_notices)
         chats = [*self._slack_days, *self._parse_texts(period, notices)]
         times = [message.time for chat in chats for message in chat.messages]
         is_ambiguous = period == UNBOUNDED_WINDOW and max(times, default=0) - min(times, default=0) > DAY_S
@@ -158,10 +214,16 @@ class ChatExports:
             rule = f"only those {_describe_period(period)} are kept"
         omitted = format_count(omitted_count, "message")
         empty_names = [chat.names[0] for chat in chats if not chat.messages]
+        blank_names = [name for name, time in self._blank_messages if period[0] <= time <= period[1]]
         for names, reason in (
             (cut_names, f"had {omitted} left out, because {rule}"),
             (self._damaged_names, "had damaged messages; the intact ones were read"),
+            (self._refused_names, _UNFILTERED_REASON),
             (empty_names, "had no message with text"),
+            (
+                [name for name in dict.fromkeys(blank_names) if name not in empty_names],
+                f"had {format_count(len(blank_names), 'message')} without text",
+            ),
             (self._metadata_names, "had no messages: a chat's members and channels are not stored"),
         ):
             if names:
@@ -187,9 +249,13 @@ class ChatExports:
         return chats
 
 
-def _decode(chunks: Iterable[bytes], start: bytes) -> str:
-    data = b"".join(normalize_line_endings(convert_to_utf8(chunks, start[:HEAD_BYTES])))
-    return data.decode(errors="replace")
+def _is_structured_chat(head: str) -> bool:
+    """Return whether a file is the export of a chat program, in a format that meshlab does not read."""
+    return any(all(re.search(regex, head, re.IGNORECASE) for regex in row) for row in _STRUCTURED_CHATS)
+
+
+def _decode(chunks: Iterable[bytes]) -> str:
+    return b"".join(normalize_line_endings(chunks)).decode(errors="replace")
 
 
 def _write_excerpt(chat: _Chat, kept: Sequence[_Message]) -> str:

@@ -12,6 +12,8 @@ from operator import itemgetter
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.parsing.table import CsvTable
 from meshlab.incident.clocks import ClockAligner
 from meshlab.incident.clocks.file_zones import FileZones
 from meshlab.incident.clocks.local_times import convert_series, describe_repeated_hour, is_repeated
@@ -24,17 +26,19 @@ from meshlab.incident.parse.parsers.pagerduty import list_page_events, read_page
 from meshlab.incident.parse.parsers.prometheus import PrometheusParser, drop_stale_seals
 from meshlab.incident.parse.timestamps import ParsedTimestamp
 from meshlab.incident.store.notes import MAX_NOTES_BYTES, NOTES_SUFFIXES, is_notes, list_entries
-from meshlab.model import InputError
-from meshlab.model.parsing.table import CsvTable, decode_table
+from meshlab.model import InputError, Problem
 from meshlab.model.profiles import CHAINS
 from meshlab.model.tables.metrics import identify_metric, load_metrics
 
 if TYPE_CHECKING:
-    from meshlab.planning.usage.series import Series
+    from meshlab.capacity.usage.series import Series
 
 NOTES_FORMAT = "notes"
 TABLE_FORMAT = "csv"
 TABLE_SUFFIXES = (".csv", ".tsv")
+UNKNOWN_METRIC = "names no known metric, so only shifts are found in it"
+_PARTLY_READ = "has skipped rows or cells"
+_MAX_EXPLAINED_PROBLEMS = 3
 _LOG_COLUMN_PATTERN = re.compile(
     r'(?im)\A.*(?:^|[,;\t])"?@?(?:line|message|msg|log|content|body)"?\s*(?:[,;\t]|$)'
 )
@@ -69,8 +73,8 @@ class DocumentReader:
         if not (is_table or (suffix in NOTES_SUFFIXES and source.size <= MAX_NOTES_BYTES)):
             return None
         data = source.path.read_bytes()
+        text = data.decode(errors="replace")
         with suppress(InputError):
-            text = decode_table(data, source.name)
             if is_table and (pages := read_page_table(text, source.name)):
                 return _locate(source, data, TABLE_FORMAT, self._parse_pages(pages))
             if is_table and not _LOG_COLUMN_PATTERN.match(text[:4096]):
@@ -81,10 +85,18 @@ class DocumentReader:
                 return parse_notes_file(source)
         return None
 
-    def _skip(self, file: str, expected: str, error: InputError) -> None:
-        problem = error.problems[0]
-        place = f"line {problem.line}: " if problem.line else ""
-        self.skipped.append(UnreadFile(file, f"is not a table of {expected} ({place}{problem.message})"))
+    def _report(self, file: str, verdict: str, problems: Sequence[Problem]) -> None:
+        """Record why the first few rows or cells of a table were skipped, and the lines of the others."""
+        if not problems:
+            return
+        ordered = sorted(problems, key=lambda problem: problem.line)
+        explained, others = ordered[:_MAX_EXPLAINED_PROBLEMS], ordered[_MAX_EXPLAINED_PROBLEMS:]
+        reasons = [f"line {one.line}: {one.message}" if one.line else one.message for one in explained]
+        if others:
+            reasons.append(
+                f"also line {join_truncated(list(dict.fromkeys(str(one.line) for one in others)), 20)}"
+            )
+        self.skipped.append(UnreadFile(file, f"{verdict} ({'; '.join(reasons)})"))
 
     def _convert(self, file: str, times: Sequence[float], header_zone: str) -> list[float]:
         """Return consecutive local times on a clock that keeps the UTC offset of the file's first time.
@@ -103,11 +115,9 @@ class DocumentReader:
         return [time + offset_s for time in convert_series(times, zone)]
 
     def _parse_pages(self, table: CsvTable) -> list[tuple[int, LogRecord]]:
-        try:
-            all_events = list_page_events(table)
-        except InputError as error:
-            self._skip(table.file, "PagerDuty incidents", error)
-            return []
+        all_events = list_page_events(table)
+        verdict = _PARTLY_READ if all_events else "is not a table of PagerDuty incidents"
+        self._report(table.file, verdict, table.skipped or ())
         records = []
         for line, group in groupby(all_events, lambda event: event.line):
             events = list(group)
@@ -123,13 +133,15 @@ class DocumentReader:
 
     def _parse_series(self, source: EvidenceFile) -> Iterator[tuple[int, LogRecord]]:
         """Yield the records that the same series would give as a response of Prometheus."""
-        from meshlab.planning.usage.series import read_series
+        from meshlab.capacity.usage.series import read_series
 
+        problems: list[Problem] = []
         try:
-            all_series = read_series(source.path).series
+            all_series = read_series(source.path, problems).series
         except InputError as error:
-            self._skip(source.name, "time series", error)
+            self._report(source.name, "is not a table of time series", problems or error.problems)
             return
+        self._report(source.name, _PARTLY_READ, problems)
         result: list[dict[str, Any]] = []
         for written in all_series:
             series = self._convert_series(source.name, written)
@@ -137,16 +149,15 @@ class DocumentReader:
             values = series.values
             is_height = identify_metric(labels["__name__"]).quantity == "height"
             if is_height and not (values % _ROUNDED_HEIGHT).any():
-                if values.any() and not any(file.name == source.name for file in self.skipped):
-                    reason = "has rounded heights; export it without formatting"
-                    self.skipped.append(UnreadFile(source.name, reason))
+                rounded = UnreadFile(source.name, "has rounded heights; export it without formatting")
+                if values.any() and rounded not in self.skipped:
+                    self.skipped.append(rounded)
                 continue
             samples = list(zip(series.times.tolist(), values.tolist(), strict=True))
             result.append({"metric": labels, "values": samples, "source": series})
         names = {entry["metric"]["__name__"] for entry in result}
         if names and not any(name == "ALERTS" or identify_metric(name).system for name in names):
-            reason = "names no known metric, so only shifts are found in it"
-            self.skipped.append(UnreadFile(source.name, reason))
+            self.skipped.append(UnreadFile(source.name, UNKNOWN_METRIC))
         for entry in drop_stale_seals(result):
             lacks = "" if entry["source"].local_zone is None else "zone"
             for record in PrometheusParser().parse_item(entry) or ():

@@ -16,14 +16,14 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path, PurePath
 
+from meshlab.base.masking.text import mask_text
+from meshlab.base.messages.sanitize import sanitize_text
+from meshlab.base.parsing import cells, read_bytes
+from meshlab.base.parsing.table import decode_table
 from meshlab.incident.clocks.zones import ZONE_PATTERN, ZoneOffsetFunction, parse_written_zone, parse_zone
 from meshlab.incident.parse.timestamps import DAY_S
 from meshlab.incident.store import slack
 from meshlab.model import InputError
-from meshlab.model.masking.text import mask_text
-from meshlab.model.messages.sanitize import sanitize_text
-from meshlab.model.parsing import cells, read_bytes
-from meshlab.model.parsing.table import decode_table
 
 MAX_NOTES_BYTES = 1 << 20
 """A larger file is read as a log."""
@@ -59,6 +59,28 @@ _NAME_PATTERN = re.compile(r"(?i)(?<![a-z])(?:notes?|timeline|chat|slack|post-?m
 _CHAT_NAME_PATTERN = re.compile(r"(?i)(?<![a-z])(?:chat|slack)(?![a-z])")
 _MESSAGE_PATTERN = re.compile(r"<\S{1,40}> |[^:]{1,40}: ")
 """The author at the start of an entry."""
+_SAMPLE_LENGTH = 1 << 15
+"""The part of a text that decides whether it is a chat."""
+_MAX_HEADER_LINES = 10
+_USER_NAME = r"(?P<user>[\w.]{2,32}(?:#\d{4})?)(?: \(pinned\))?"
+_TURN_PATTERN = re.compile(
+    r"\]?\s+<[ @+%~&]?(?P<nick>[^\W\d][\w|^`\[\]-]{0,30})> \S"
+    r"|(?:\]| -)? (?P<name>[@+~]?\w[\w.'-]*(?::[\w.-]+| [\w.'-]+){0,3}): \S"
+    r"|\t[@+]?(?P<column>\w[\w-]*)\t\S"
+    rf"|\] {_USER_NAME}$"
+)
+"""The author after the time of a message: in IRC, before a colon, between tabs, or alone above the text."""
+_PRESENCE_PATTERN = re.compile(r"\]?\s+(?:\*+|-!-|<?-->?)\s")
+"""IRC's notices of who joined or left."""
+_NO_PERSON_PATTERN = re.compile(
+    r"(?i)trace|debug|dbg|info(?:rmation)?|inf|notice|warn(?:ing)?|wrn|err(?:or)?|crit(?:ical)?|fatal|panic|alert"
+    r"|emerg|verbose|log|main|std(?:in|out|err)|system|kernel|server|client|app|unknown|none|null|nil"
+    r"|.*(?:thread|worker|pool|service|daemon).*|.*[-_]\d+"
+)
+_MESSENGER_TIME_PATTERN = re.compile(r"(?:[^\W\d]{3}, .*\d{4}|\d\d?[./]\d\d?[./]\d\d), \d")
+"""The times of Element and WhatsApp, which no logging library writes."""
+_CHANNEL_HEADER_PATTERN = re.compile(r"(?m)^Guild: .*\nChannel: ")
+_PERSONAL_PATTERN = re.compile(r"\bI\b(?!/)|(?i:\b(?:we|you|my|our|thanks|anyone|let's)\b)|\w\?$")
 
 
 @dataclass(frozen=True)
@@ -160,17 +182,59 @@ def is_notes(name: str, text: str) -> bool:
 
 def is_chat(name: str, text: str) -> bool:
     """Return whether a file is the export of a chat in plain text. Unlike a copied passage, it dates each message."""
-    path = PurePath(name)
-    if path.suffix.lower() not in NOTES_SUFFIXES or not is_notes(name, text):
+    if text.rstrip().endswith(EXCERPT_NOTICE):
+        return True
+    path, sample = PurePath(name), text.lstrip()[:_SAMPLE_LENGTH]
+    has_chat_name = _CHAT_NAME_PATTERN.search(path.name) is not None
+    is_text = path.suffix.lower() in NOTES_SUFFIXES
+    if is_text and _NAME_PATTERN.search(path.name) and not has_chat_name:
         return False
-    entries = list_entries(text)
+    if _is_conversation(sample):
+        return True
+    if not is_text or not is_notes(name, sample):
+        return False
+    entries = list_entries(sample)
     if not entries or any(entry.date == "" for entry in entries):
         return False
-    if _CHAT_NAME_PATTERN.search(path.name):
-        return True
-    if _NAME_PATTERN.search(path.name):
+    authored_count = sum(bool(_MESSAGE_PATTERN.match(entry.text)) for entry in entries)
+    return has_chat_name or 2 * authored_count > len(entries)
+
+
+def _is_conversation(text: str) -> bool:
+    """Return whether a text consists of dated messages of people, whatever its file is called.
+
+    A log can also have a time, a name and a colon on each line. So the layout must be one that only chat programs
+    write, or else several authors must speak as people do.
+    """
+    lines = [
+        line.strip("\ufeff\u200e \r").replace("\u202f", " ") for line in text.split("\n") if line.strip()
+    ]
+    authors = []
+    dated_count = typical_count = logged_count = 0
+    for index, line in enumerate(lines):
+        if index > _MAX_HEADER_LINES and not dated_count:
+            return False
+        time = _TIME_PATTERN.match(line, int(line.startswith("[")))
+        rest = line[time.end() :] if time else line
+        logged_count += bool(_LOG_LINE_PATTERN.search(rest, 0, 200))
+        if not time or not time["date"] or _PRESENCE_PATTERN.match(rest):
+            continue
+        dated_count += 1
+        turn = _TURN_PATTERN.match(rest)
+        author = next(filter(None, turn.groups())) if turn else ""
+        if turn and not _NO_PERSON_PATTERN.fullmatch(author):
+            authors.append(author)
+            typical_count += bool(turn["nick"] or _MESSENGER_TIME_PATTERN.match(time[0]))
+    if 2 * len(authors) <= dated_count:
         return False
-    return 2 * sum(bool(_MESSAGE_PATTERN.match(entry.text)) for entry in entries) > len(entries)
+    if _CHANNEL_HEADER_PATTERN.search(text, 0, 500):
+        return True
+    if 2 * logged_count > len(lines):
+        return False
+    personal_count = sum(bool(_PERSONAL_PATTERN.search(line)) for line in set(lines))
+    return 2 * typical_count > dated_count or (
+        len(set(authors)) > 1 and 4 * personal_count > max(dated_count, 4)
+    )
 
 
 def list_entries(text: str) -> list[_Entry]:
@@ -198,7 +262,7 @@ def _iter_entries(text: str) -> Iterator[_Entry]:
     """Yield the entries of a list, table or chat. Indented lines, and the lines of a message, continue an entry."""
     date = zone = ""
     entry = None
-    is_message = is_code = False
+    is_message = is_code = awaits_text = False
     for number, raw in enumerate(text.lstrip("\ufeff").split("\n"), 1):
         is_fence = raw.lstrip().startswith(("```", "~~~"))
         is_code ^= is_fence and raw.count("```") < 2
@@ -208,16 +272,20 @@ def _iter_entries(text: str) -> Iterator[_Entry]:
         match = _TIME_PATTERN.search(line)
         split = _split_entry(line, match, raw.lstrip().startswith("|")) if match else None
         heading = _DATE_PATTERN.search(line)
-        is_heading = raw.startswith("#") or bool(heading and len(line) - len(heading[0]) < 12)
+        is_heading = raw.startswith(("#", "=====")) or bool(heading and len(line) - len(heading[0]) < 12)
         if match and split:
             yield from filter(None, [entry])
             date = match["date"] or (heading["date"] if heading and heading.end() <= match.start() else date)
             zone = zone or (match["zone"] or "") * (entry is None)
             words, is_message = split
+            # Discord has the author after the time, and the text below.
+            awaits_text = bool(match["date"] and re.fullmatch(rf"\] {_USER_NAME}", line[match.end() :]))
+            is_message |= awaits_text
             words += f" (until {match['until']})" if match["until"] else ""
             entry = _Entry(number, words, _read_clock(match), date, match["zone"] or zone)
         elif entry and not is_heading and (is_message or raw[:1].isspace()):
-            entry = replace(entry, text=f"{entry.text} {line}".strip())
+            entry = replace(entry, text=f"{entry.text}{':' * awaits_text} {line}".strip())
+            awaits_text = False
         else:
             is_message = False
             date = heading["date"] if heading and (is_heading or not entry) else date

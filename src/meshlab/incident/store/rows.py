@@ -9,8 +9,8 @@ from dataclasses import MISSING, dataclass, field
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.parsing import read_json_lines
 from meshlab.model import Event, InputError
-from meshlab.model.parsing import read_json_lines
 
 UNBOUNDED_WINDOW = (-math.inf, math.inf)
 """The default analysis period."""

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO
 
+from meshlab.base.parsing.streams import matching_lines
 from meshlab.incident.collect.files.store import SOURCES
 from meshlab.incident.store.events import MAX_RAW_BYTES, SourceFiles
 from meshlab.incident.store.events import StoredRecord as StoredRecord
@@ -15,7 +16,6 @@ from meshlab.incident.store.store import (
     iter_file_ranges,
     read_joined_batches,
 )
-from meshlab.model.parsing.streams import matching_lines
 
 if TYPE_CHECKING:
     import numpy as np

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import PurePosixPath
 from typing import Any, NamedTuple
 
-from meshlab.model.parsing.coercion import as_string, dig
+from meshlab.base.parsing.coercion import as_string, dig
 
 _PREAMBLE = r"\ufeff?(?:\s*+(?:```|//|#)[^\n]*+){0,5}\s*+"
 """A comment or a Markdown fence above the JSON."""
@@ -19,6 +19,7 @@ _TIMESTAMP_PATTERN = re.compile(r"\d{10}(?:\.\d+)?")
 _MESSAGE_TYPE_PATTERN = re.compile(r'"type"\s*:\s*"message"')
 _MEMBERSHIP_PATTERN = re.compile(r"(?:channel|group)_(?:join|leave)")
 _MENTION_PATTERN = re.compile(r"<@(\w+)>")
+_MAX_DEPTH = 10
 _METADATA_FILES = frozenset(
     [
         "users",
@@ -43,7 +44,7 @@ _MEMBER_LIST_PATTERN = re.compile(
 
 
 class SlackMessage(NamedTuple):
-    """A message without its author's profile, its attachments and its reactions. `line` is that of its ``ts``."""
+    """A message without its author's profile and its reactions. `line` is that of its ``ts``."""
 
     line: int
     timestamp: str
@@ -74,7 +75,14 @@ def has_messages(head: str) -> bool:
 
 def is_damaged(text: str) -> bool:
     """Return whether some messages cannot be read."""
-    return any(item is None for _, _, item in _iter_objects(text))
+    items = (item for _, _, item in _iter_objects(text))
+    return any(item is None or (item.get("type") == "message" and not _is_message(item)) for item in items)
+
+
+def list_blank_times(text: str) -> list[float]:
+    """Return the Unix times of the messages that have neither a text nor an attachment with one."""
+    items = (item for _, _, item in _iter_objects(text) if item and _is_message(item))
+    return [float(item["ts"]) for item in items if not _read_content(item)]
 
 
 def list_messages(text: str) -> list[SlackMessage]:
@@ -85,23 +93,45 @@ def list_messages(text: str) -> list[SlackMessage]:
     messages = []
     line, position = 1, 0
     for start, end, item in items:
-        if not item["text"] or _MEMBERSHIP_PATTERN.fullmatch(as_string(item.get("subtype"))):
+        content = _read_content(item)
+        if not content or _MEMBERSHIP_PATTERN.fullmatch(as_string(item.get("subtype"))):
             continue
         timestamp = str(item["ts"])
         offset = max(text.find(timestamp, start, end), start)
         line += text.count("\n", position, offset)
         position = offset
         user = as_string(item.get("user"))
-        author = dig(item, "user_profile", "real_name") or names.get(user) or user or "unknown"
-        words = _MENTION_PATTERN.sub(
-            lambda mention: f"@{names.get(mention[1], mention[1])}", str(item["text"])
-        )
-        messages.append(SlackMessage(line, timestamp, str(author), words))
+        author = dig(item, "user_profile", "real_name") or names.get(user) or _get_bot_name(item) or user
+        words = _MENTION_PATTERN.sub(lambda mention: f"@{names.get(mention[1], mention[1])}", content)
+        messages.append(SlackMessage(line, timestamp, str(author or "unknown"), words))
     return messages
 
 
+def _read_content(item: dict[str, Any]) -> str:
+    """Return a message's text. An alert often has none, and then its attachments or blocks stand for it."""
+    if item.get("text"):
+        return str(item["text"])
+    parts = _iter_texts([item.get(key) for key in ("attachments", "blocks", "files")], _MAX_DEPTH)
+    return " ".join(dict.fromkeys(parts))
+
+
+def _iter_texts(value: object, depth: int) -> Iterator[str]:
+    """Yield the titles and texts inside attachments or blocks. ``fallback`` repeats them, with links."""
+    if isinstance(value, dict):
+        texts = [value[key] for key in ("pretext", "title", "text", "value") if as_string(value.get(key))]
+        yield from (text for text in texts or [value.get("fallback")] if isinstance(text, str))
+        value = [value.get(key) for key in ("text", "fields", "blocks", "elements")]
+    if isinstance(value, list) and depth:
+        for child in value:
+            yield from _iter_texts(child, depth - 1)
+
+
+def _get_bot_name(item: dict[str, Any]) -> str:
+    return as_string(item.get("username") or dig(item, "bot_profile", "name"))
+
+
 def _is_message(item: dict[str, Any]) -> bool:
-    if item.get("type") != "message" or "text" not in item:
+    if item.get("type") != "message":
         return False
     return _TIMESTAMP_PATTERN.fullmatch(str(item.get("ts"))) is not None
 

@@ -12,20 +12,21 @@ from dataclasses import replace
 from functools import partial
 from pathlib import PurePosixPath
 
+from meshlab.base.parsing import JSON_LIMITS
+from meshlab.base.parsing.streams import ByteStream
+from meshlab.importers.snapshot import Coverage, Detail, Outcome, Record, Snapshot, storage
+from meshlab.importers.snapshot.files import snapshot_from_exports
+from meshlab.importers.snapshot.files.captures import keep_latest_capture
+from meshlab.importers.snapshot.files.export import Export, kind_of_file
+from meshlab.importers.snapshot.files.kubectl import has_objects, parse_export
+from meshlab.importers.snapshot.files.reader import without_logs
+from meshlab.importers.snapshot.kinds import SYSTEM_KINDS
 from meshlab.incident.collect.files import EvidenceFile, UnreadFile
+from meshlab.incident.collect.files.content_types import REPLACED_BYTES
 from meshlab.incident.parse.located import LineCounts
 from meshlab.incident.parse.names import NameResolver
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import InputError
-from meshlab.model.parsing import JSON_LIMITS
-from meshlab.model.parsing.streams import ByteStream
-from meshlab.model.snapshot import Coverage, Detail, Outcome, Record, Snapshot, storage
-from meshlab.model.snapshot.files import snapshot_from_exports
-from meshlab.model.snapshot.files.captures import keep_latest_capture
-from meshlab.model.snapshot.files.export import Export, kind_of_file
-from meshlab.model.snapshot.files.kubectl import has_objects, parse_export
-from meshlab.model.snapshot.files.reader import without_logs
-from meshlab.model.snapshot.kinds import SYSTEM_KINDS
 
 _HEAD_BYTES = 64 << 10
 _JSON_LOG = re.compile(r'\s*\{\s*"(?!apiVersion"|kind"|items"|metadata"|selfLink")|.{0,300}"auditID"', re.S)
@@ -74,7 +75,7 @@ def assemble(
     manifests = _read_manifests(files)
     exports = {file.source.name: _build_export(file) for file in files if not file.is_saved_snapshot}
     for name, reason in not_read:
-        if not reason.startswith("is identical to"):
+        if not reason.startswith(("is identical to", REPLACED_BYTES)):
             _mark_unreadable(exports.setdefault(name, Export(name)), reason)
 
     latest = keep_latest_capture([*_build_saved_exports(files, manifests), *exports.values()])

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple, get_type_hints
 
 import orjson
 
+from meshlab.base.formats import check_format, make_format_marker
 from meshlab.incident.parse.located import LineRun, LocatedRecord
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.store.origin import LogOrigin
 from meshlab.model import InputError
-from meshlab.model.formats import check_format, make_format_marker
 
 if TYPE_CHECKING:
     import numpy as np

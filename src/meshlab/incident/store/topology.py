@@ -14,18 +14,18 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.parsing import parse_yaml_documents
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
 from meshlab.importers.configs.normalize import normalize_address, normalize_name, normalize_version
 from meshlab.importers.configs.places import PLATFORMS, resolve_placement
 from meshlab.importers.defaults import complete
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec, check_machine_limit, merge
+from meshlab.importers.snapshot import Detail, Snapshot
 from meshlab.importers.valid_topology import build_valid_topology
 from meshlab.incident.parse.names import NameResolver
 from meshlab.incident.store.events import find_log_writers
 from meshlab.model import InputError, Topology
 from meshlab.model.components import Machine, Orchestrator, Overlay, RaftGroup, Workload
-from meshlab.model.parsing import parse_yaml_documents
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
-from meshlab.model.snapshot import Detail, Snapshot
 from meshlab.model.spec import reference
 
 if TYPE_CHECKING:

@@ -308,25 +308,3 @@ class TeardownResponse(_message.Message):
     DESTROY_READY_FIELD_NUMBER: _ClassVar[int]
     destroy_ready: bool
     def __init__(self, destroy_ready: _Optional[bool] = ...) -> None: ...
-
-class TeardownAndDestroyRequest(_message.Message):
-    __slots__ = ("namespace", "type", "id", "options")
-    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
-    TYPE_FIELD_NUMBER: _ClassVar[int]
-    ID_FIELD_NUMBER: _ClassVar[int]
-    OPTIONS_FIELD_NUMBER: _ClassVar[int]
-    namespace: str
-    type: str
-    id: str
-    options: TeardownAndDestroyOptions
-    def __init__(self, namespace: _Optional[str] = ..., type: _Optional[str] = ..., id: _Optional[str] = ..., options: _Optional[_Union[TeardownAndDestroyOptions, _Mapping]] = ...) -> None: ...
-
-class TeardownAndDestroyOptions(_message.Message):
-    __slots__ = ("owner",)
-    OWNER_FIELD_NUMBER: _ClassVar[int]
-    owner: str
-    def __init__(self, owner: _Optional[str] = ...) -> None: ...
-
-class TeardownAndDestroyResponse(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...

@@ -302,24 +302,6 @@ class HostnameResponse(_message.Message):
     messages: _containers.RepeatedCompositeFieldContainer[Hostname]
     def __init__(self, messages: _Optional[_Iterable[_Union[Hostname, _Mapping]]] = ...) -> None: ...
 
-class LoadAvg(_message.Message):
-    __slots__ = ("metadata", "load1", "load5", "load15")
-    METADATA_FIELD_NUMBER: _ClassVar[int]
-    LOAD1_FIELD_NUMBER: _ClassVar[int]
-    LOAD5_FIELD_NUMBER: _ClassVar[int]
-    LOAD15_FIELD_NUMBER: _ClassVar[int]
-    metadata: _common_pb2.Metadata
-    load1: float
-    load5: float
-    load15: float
-    def __init__(self, metadata: _Optional[_Union[_common_pb2.Metadata, _Mapping]] = ..., load1: _Optional[float] = ..., load5: _Optional[float] = ..., load15: _Optional[float] = ...) -> None: ...
-
-class LoadAvgResponse(_message.Message):
-    __slots__ = ("messages",)
-    MESSAGES_FIELD_NUMBER: _ClassVar[int]
-    messages: _containers.RepeatedCompositeFieldContainer[LoadAvg]
-    def __init__(self, messages: _Optional[_Iterable[_Union[LoadAvg, _Mapping]]] = ...) -> None: ...
-
 class Memory(_message.Message):
     __slots__ = ("metadata", "meminfo")
     METADATA_FIELD_NUMBER: _ClassVar[int]
@@ -329,104 +311,18 @@ class Memory(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_common_pb2.Metadata, _Mapping]] = ..., meminfo: _Optional[_Union[MemInfo, _Mapping]] = ...) -> None: ...
 
 class MemInfo(_message.Message):
-    __slots__ = ("memtotal", "memfree", "memavailable", "buffers", "cached", "swapcached", "active", "inactive", "activeanon", "inactiveanon", "activefile", "inactivefile", "unevictable", "mlocked", "swaptotal", "swapfree", "dirty", "writeback", "anonpages", "mapped", "shmem", "slab", "sreclaimable", "sunreclaim", "kernelstack", "pagetables", "nfsunstable", "bounce", "writebacktmp", "commitlimit", "committedas", "vmalloctotal", "vmallocused", "vmallocchunk", "hardwarecorrupted", "anonhugepages", "shmemhugepages", "shmempmdmapped", "cmatotal", "cmafree", "hugepagestotal", "hugepagesfree", "hugepagesrsvd", "hugepagessurp", "hugepagesize", "directmap4k", "directmap2m", "directmap1g")
+    __slots__ = ("memtotal", "memfree", "memavailable", "buffers", "cached")
     MEMTOTAL_FIELD_NUMBER: _ClassVar[int]
     MEMFREE_FIELD_NUMBER: _ClassVar[int]
     MEMAVAILABLE_FIELD_NUMBER: _ClassVar[int]
     BUFFERS_FIELD_NUMBER: _ClassVar[int]
     CACHED_FIELD_NUMBER: _ClassVar[int]
-    SWAPCACHED_FIELD_NUMBER: _ClassVar[int]
-    ACTIVE_FIELD_NUMBER: _ClassVar[int]
-    INACTIVE_FIELD_NUMBER: _ClassVar[int]
-    ACTIVEANON_FIELD_NUMBER: _ClassVar[int]
-    INACTIVEANON_FIELD_NUMBER: _ClassVar[int]
-    ACTIVEFILE_FIELD_NUMBER: _ClassVar[int]
-    INACTIVEFILE_FIELD_NUMBER: _ClassVar[int]
-    UNEVICTABLE_FIELD_NUMBER: _ClassVar[int]
-    MLOCKED_FIELD_NUMBER: _ClassVar[int]
-    SWAPTOTAL_FIELD_NUMBER: _ClassVar[int]
-    SWAPFREE_FIELD_NUMBER: _ClassVar[int]
-    DIRTY_FIELD_NUMBER: _ClassVar[int]
-    WRITEBACK_FIELD_NUMBER: _ClassVar[int]
-    ANONPAGES_FIELD_NUMBER: _ClassVar[int]
-    MAPPED_FIELD_NUMBER: _ClassVar[int]
-    SHMEM_FIELD_NUMBER: _ClassVar[int]
-    SLAB_FIELD_NUMBER: _ClassVar[int]
-    SRECLAIMABLE_FIELD_NUMBER: _ClassVar[int]
-    SUNRECLAIM_FIELD_NUMBER: _ClassVar[int]
-    KERNELSTACK_FIELD_NUMBER: _ClassVar[int]
-    PAGETABLES_FIELD_NUMBER: _ClassVar[int]
-    NFSUNSTABLE_FIELD_NUMBER: _ClassVar[int]
-    BOUNCE_FIELD_NUMBER: _ClassVar[int]
-    WRITEBACKTMP_FIELD_NUMBER: _ClassVar[int]
-    COMMITLIMIT_FIELD_NUMBER: _ClassVar[int]
-    COMMITTEDAS_FIELD_NUMBER: _ClassVar[int]
-    VMALLOCTOTAL_FIELD_NUMBER: _ClassVar[int]
-    VMALLOCUSED_FIELD_NUMBER: _ClassVar[int]
-    VMALLOCCHUNK_FIELD_NUMBER: _ClassVar[int]
-    HARDWARECORRUPTED_FIELD_NUMBER: _ClassVar[int]
-    ANONHUGEPAGES_FIELD_NUMBER: _ClassVar[int]
-    SHMEMHUGEPAGES_FIELD_NUMBER: _ClassVar[int]
-    SHMEMPMDMAPPED_FIELD_NUMBER: _ClassVar[int]
-    CMATOTAL_FIELD_NUMBER: _ClassVar[int]
-    CMAFREE_FIELD_NUMBER: _ClassVar[int]
-    HUGEPAGESTOTAL_FIELD_NUMBER: _ClassVar[int]
-    HUGEPAGESFREE_FIELD_NUMBER: _ClassVar[int]
-    HUGEPAGESRSVD_FIELD_NUMBER: _ClassVar[int]
-    HUGEPAGESSURP_FIELD_NUMBER: _ClassVar[int]
-    HUGEPAGESIZE_FIELD_NUMBER: _ClassVar[int]
-    DIRECTMAP4K_FIELD_NUMBER: _ClassVar[int]
-    DIRECTMAP2M_FIELD_NUMBER: _ClassVar[int]
-    DIRECTMAP1G_FIELD_NUMBER: _ClassVar[int]
     memtotal: int
     memfree: int
     memavailable: int
     buffers: int
     cached: int
-    swapcached: int
-    active: int
-    inactive: int
-    activeanon: int
-    inactiveanon: int
-    activefile: int
-    inactivefile: int
-    unevictable: int
-    mlocked: int
-    swaptotal: int
-    swapfree: int
-    dirty: int
-    writeback: int
-    anonpages: int
-    mapped: int
-    shmem: int
-    slab: int
-    sreclaimable: int
-    sunreclaim: int
-    kernelstack: int
-    pagetables: int
-    nfsunstable: int
-    bounce: int
-    writebacktmp: int
-    commitlimit: int
-    committedas: int
-    vmalloctotal: int
-    vmallocused: int
-    vmallocchunk: int
-    hardwarecorrupted: int
-    anonhugepages: int
-    shmemhugepages: int
-    shmempmdmapped: int
-    cmatotal: int
-    cmafree: int
-    hugepagestotal: int
-    hugepagesfree: int
-    hugepagesrsvd: int
-    hugepagessurp: int
-    hugepagesize: int
-    directmap4k: int
-    directmap2m: int
-    directmap1g: int
-    def __init__(self, memtotal: _Optional[int] = ..., memfree: _Optional[int] = ..., memavailable: _Optional[int] = ..., buffers: _Optional[int] = ..., cached: _Optional[int] = ..., swapcached: _Optional[int] = ..., active: _Optional[int] = ..., inactive: _Optional[int] = ..., activeanon: _Optional[int] = ..., inactiveanon: _Optional[int] = ..., activefile: _Optional[int] = ..., inactivefile: _Optional[int] = ..., unevictable: _Optional[int] = ..., mlocked: _Optional[int] = ..., swaptotal: _Optional[int] = ..., swapfree: _Optional[int] = ..., dirty: _Optional[int] = ..., writeback: _Optional[int] = ..., anonpages: _Optional[int] = ..., mapped: _Optional[int] = ..., shmem: _Optional[int] = ..., slab: _Optional[int] = ..., sreclaimable: _Optional[int] = ..., sunreclaim: _Optional[int] = ..., kernelstack: _Optional[int] = ..., pagetables: _Optional[int] = ..., nfsunstable: _Optional[int] = ..., bounce: _Optional[int] = ..., writebacktmp: _Optional[int] = ..., commitlimit: _Optional[int] = ..., committedas: _Optional[int] = ..., vmalloctotal: _Optional[int] = ..., vmallocused: _Optional[int] = ..., vmallocchunk: _Optional[int] = ..., hardwarecorrupted: _Optional[int] = ..., anonhugepages: _Optional[int] = ..., shmemhugepages: _Optional[int] = ..., shmempmdmapped: _Optional[int] = ..., cmatotal: _Optional[int] = ..., cmafree: _Optional[int] = ..., hugepagestotal: _Optional[int] = ..., hugepagesfree: _Optional[int] = ..., hugepagesrsvd: _Optional[int] = ..., hugepagessurp: _Optional[int] = ..., hugepagesize: _Optional[int] = ..., directmap4k: _Optional[int] = ..., directmap2m: _Optional[int] = ..., directmap1g: _Optional[int] = ...) -> None: ...
+    def __init__(self, memtotal: _Optional[int] = ..., memfree: _Optional[int] = ..., memavailable: _Optional[int] = ..., buffers: _Optional[int] = ..., cached: _Optional[int] = ...) -> None: ...
 
 class MemoryResponse(_message.Message):
     __slots__ = ("messages",)
@@ -802,88 +698,6 @@ class ShutdownResponse(_message.Message):
     MESSAGES_FIELD_NUMBER: _ClassVar[int]
     messages: _containers.RepeatedCompositeFieldContainer[Shutdown]
     def __init__(self, messages: _Optional[_Iterable[_Union[Shutdown, _Mapping]]] = ...) -> None: ...
-
-class SystemStat(_message.Message):
-    __slots__ = ("metadata", "boot_time", "cpu_total", "cpu", "irq_total", "irq", "context_switches", "process_created", "process_running", "process_blocked", "soft_irq_total", "soft_irq")
-    METADATA_FIELD_NUMBER: _ClassVar[int]
-    BOOT_TIME_FIELD_NUMBER: _ClassVar[int]
-    CPU_TOTAL_FIELD_NUMBER: _ClassVar[int]
-    CPU_FIELD_NUMBER: _ClassVar[int]
-    IRQ_TOTAL_FIELD_NUMBER: _ClassVar[int]
-    IRQ_FIELD_NUMBER: _ClassVar[int]
-    CONTEXT_SWITCHES_FIELD_NUMBER: _ClassVar[int]
-    PROCESS_CREATED_FIELD_NUMBER: _ClassVar[int]
-    PROCESS_RUNNING_FIELD_NUMBER: _ClassVar[int]
-    PROCESS_BLOCKED_FIELD_NUMBER: _ClassVar[int]
-    SOFT_IRQ_TOTAL_FIELD_NUMBER: _ClassVar[int]
-    SOFT_IRQ_FIELD_NUMBER: _ClassVar[int]
-    metadata: _common_pb2.Metadata
-    boot_time: int
-    cpu_total: CPUStat
-    cpu: _containers.RepeatedCompositeFieldContainer[CPUStat]
-    irq_total: int
-    irq: _containers.RepeatedScalarFieldContainer[int]
-    context_switches: int
-    process_created: int
-    process_running: int
-    process_blocked: int
-    soft_irq_total: int
-    soft_irq: SoftIRQStat
-    def __init__(self, metadata: _Optional[_Union[_common_pb2.Metadata, _Mapping]] = ..., boot_time: _Optional[int] = ..., cpu_total: _Optional[_Union[CPUStat, _Mapping]] = ..., cpu: _Optional[_Iterable[_Union[CPUStat, _Mapping]]] = ..., irq_total: _Optional[int] = ..., irq: _Optional[_Iterable[int]] = ..., context_switches: _Optional[int] = ..., process_created: _Optional[int] = ..., process_running: _Optional[int] = ..., process_blocked: _Optional[int] = ..., soft_irq_total: _Optional[int] = ..., soft_irq: _Optional[_Union[SoftIRQStat, _Mapping]] = ...) -> None: ...
-
-class CPUStat(_message.Message):
-    __slots__ = ("user", "nice", "system", "idle", "iowait", "irq", "soft_irq", "steal", "guest", "guest_nice")
-    USER_FIELD_NUMBER: _ClassVar[int]
-    NICE_FIELD_NUMBER: _ClassVar[int]
-    SYSTEM_FIELD_NUMBER: _ClassVar[int]
-    IDLE_FIELD_NUMBER: _ClassVar[int]
-    IOWAIT_FIELD_NUMBER: _ClassVar[int]
-    IRQ_FIELD_NUMBER: _ClassVar[int]
-    SOFT_IRQ_FIELD_NUMBER: _ClassVar[int]
-    STEAL_FIELD_NUMBER: _ClassVar[int]
-    GUEST_FIELD_NUMBER: _ClassVar[int]
-    GUEST_NICE_FIELD_NUMBER: _ClassVar[int]
-    user: float
-    nice: float
-    system: float
-    idle: float
-    iowait: float
-    irq: float
-    soft_irq: float
-    steal: float
-    guest: float
-    guest_nice: float
-    def __init__(self, user: _Optional[float] = ..., nice: _Optional[float] = ..., system: _Optional[float] = ..., idle: _Optional[float] = ..., iowait: _Optional[float] = ..., irq: _Optional[float] = ..., soft_irq: _Optional[float] = ..., steal: _Optional[float] = ..., guest: _Optional[float] = ..., guest_nice: _Optional[float] = ...) -> None: ...
-
-class SoftIRQStat(_message.Message):
-    __slots__ = ("hi", "timer", "net_tx", "net_rx", "block", "block_io_poll", "tasklet", "sched", "hrtimer", "rcu")
-    HI_FIELD_NUMBER: _ClassVar[int]
-    TIMER_FIELD_NUMBER: _ClassVar[int]
-    NET_TX_FIELD_NUMBER: _ClassVar[int]
-    NET_RX_FIELD_NUMBER: _ClassVar[int]
-    BLOCK_FIELD_NUMBER: _ClassVar[int]
-    BLOCK_IO_POLL_FIELD_NUMBER: _ClassVar[int]
-    TASKLET_FIELD_NUMBER: _ClassVar[int]
-    SCHED_FIELD_NUMBER: _ClassVar[int]
-    HRTIMER_FIELD_NUMBER: _ClassVar[int]
-    RCU_FIELD_NUMBER: _ClassVar[int]
-    hi: int
-    timer: int
-    net_tx: int
-    net_rx: int
-    block: int
-    block_io_poll: int
-    tasklet: int
-    sched: int
-    hrtimer: int
-    rcu: int
-    def __init__(self, hi: _Optional[int] = ..., timer: _Optional[int] = ..., net_tx: _Optional[int] = ..., net_rx: _Optional[int] = ..., block: _Optional[int] = ..., block_io_poll: _Optional[int] = ..., tasklet: _Optional[int] = ..., sched: _Optional[int] = ..., hrtimer: _Optional[int] = ..., rcu: _Optional[int] = ...) -> None: ...
-
-class SystemStatResponse(_message.Message):
-    __slots__ = ("messages",)
-    MESSAGES_FIELD_NUMBER: _ClassVar[int]
-    messages: _containers.RepeatedCompositeFieldContainer[SystemStat]
-    def __init__(self, messages: _Optional[_Iterable[_Union[SystemStat, _Mapping]]] = ...) -> None: ...
 
 class UpgradeRequest(_message.Message):
     __slots__ = ("image", "preserve", "stage", "force", "reboot_mode")

@@ -28,7 +28,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from meshlab.live._generated import common_pb2 as meshlab_dot_live_dot___generated_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n-meshlab/live/_generated/omni_management.proto\x12\nmanagement\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a$meshlab/live/_generated/common.proto\"\x86\x02\n\x11KubeconfigRequest\x12\x17\n\x0fservice_account\x18\x01 \x01(\x08\x12\x36\n\x13service_account_ttl\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x1c\n\x14service_account_user\x18\x03 \x01(\t\x12\x1e\n\x16service_account_groups\x18\x04 \x03(\t\x12\x12\n\ngrant_type\x18\x05 \x01(\t\x12\x13\n\x0b\x62reak_glass\x18\x06 \x01(\x08\x12\x1b\n\x13oidc_cache_base_dir\x18\x07 \x01(\t\x12\x1c\n\x14oidc_cache_isolation\x18\x08 \x01(\x08\"(\n\x12KubeconfigResponse\x12\x12\n\nkubeconfig\x18\x01 \x01(\x0c\"6\n\x12TalosconfigRequest\x12\x0b\n\x03raw\x18\x01 \x01(\x08\x12\x13\n\x0b\x62reak_glass\x18\x02 \x01(\x08\"*\n\x13TalosconfigResponse\x12\x13\n\x0btalosconfig\x18\x01 \x01(\x0c\"(\n\x12OmniconfigResponse\x12\x12\n\nomniconfig\x18\x01 \x01(\x0c\"L\n\x12MachineLogsRequest\x12\x12\n\nmachine_id\x18\x01 \x01(\t\x12\x0e\n\x06\x66ollow\x18\x02 \x01(\x08\x12\x12\n\ntail_lines\x18\x03 \x01(\x05\"\'\n\x15ValidateConfigRequest\x12\x0e\n\x06\x63onfig\x18\x01 \x01(\t\"p\n\x1b\x43reateServiceAccountRequest\x12\x1e\n\x16\x61rmored_pgp_public_key\x18\x01 \x01(\t\x12\x15\n\ruse_user_role\x18\x03 \x01(\x08\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x0c\n\x04name\x18\x05 \x01(\t\"5\n\x1c\x43reateServiceAccountResponse\x12\x15\n\rpublic_key_id\x18\x01 \x01(\t\"J\n\x1aRenewServiceAccountRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x1e\n\x16\x61rmored_pgp_public_key\x18\x02 \x01(\t\"4\n\x1bRenewServiceAccountResponse\x12\x15\n\rpublic_key_id\x18\x01 \x01(\t\",\n\x1c\x44\x65stroyServiceAccountRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\xcb\x03\n\x1bListServiceAccountsResponse\x12P\n\x10service_accounts\x18\x01 \x03(\x0b\x32\x36.management.ListServiceAccountsResponse.ServiceAccount\x1a\xd9\x02\n\x0eServiceAccount\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\\\n\x0fpgp_public_keys\x18\x02 \x03(\x0b\x32\x43.management.ListServiceAccountsResponse.ServiceAccount.PgpPublicKey\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x13\n\x0blast_active\x18\x05 \x01(\t\x1a\xb7\x01\n\x0cPgpPublicKey\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07\x61rmored\x18\x02 \x01(\t\x12.\n\nexpiration\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12+\n\x07\x63reated\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12-\n\tlast_used\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"8\n!KubernetesUpgradePreChecksRequest\x12\x13\n\x0bnew_version\x18\x01 \x01(\t\"@\n\"KubernetesUpgradePreChecksResponse\x12\n\n\x02ok\x18\x01 \x01(\x08\x12\x0e\n\x06reason\x18\x02 \x01(\t\";\n\x13ReadAuditLogRequest\x12\x12\n\nstart_time\x18\x01 \x01(\t\x12\x10\n\x08\x65nd_time\x18\x02 \x01(\t\")\n\x14ReadAuditLogResponse\x12\x11\n\taudit_log\x18\x01 \x01(\x0c\"J\n\x1bGetMachineJoinConfigRequest\x12\x17\n\x0fuse_grpc_tunnel\x18\x01 \x01(\x08\x12\x12\n\njoin_token\x18\x02 \x01(\t\"C\n\x1cGetMachineJoinConfigResponse\x12\x13\n\x0bkernel_args\x18\x01 \x03(\t\x12\x0e\n\x06\x63onfig\x18\x02 \x01(\t\"[\n\x16\x43reateJoinTokenRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x33\n\x0f\x65xpiration_time\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"%\n\x17\x43reateJoinTokenResponse\x12\n\n\x02id\x18\x01 \x01(\t\")\n\x1bResetNodeUniqueTokenRequest\x12\n\n\x02id\x18\x01 \x01(\t\",\n\x16MachinePowerOffRequest\x12\x12\n\nmachine_id\x18\x01 \x01(\t\"+\n\x15MachinePowerOnRequest\x12\x12\n\nmachine_id\x18\x01 \x01(\t\"\x19\n\x17MachinePowerOffResponse\"\x18\n\x16MachinePowerOnResponse\"\x1e\n\x1cResetNodeUniqueTokenResponse2\xc1\x0b\n\x11ManagementService\x12K\n\nKubeconfig\x12\x1d.management.KubeconfigRequest\x1a\x1e.management.KubeconfigResponse\x12N\n\x0bTalosconfig\x12\x1e.management.TalosconfigRequest\x1a\x1f.management.TalosconfigResponse\x12\x44\n\nOmniconfig\x12\x16.google.protobuf.Empty\x1a\x1e.management.OmniconfigResponse\x12=\n\x0bMachineLogs\x12\x1e.management.MachineLogsRequest\x1a\x0c.common.Data0\x01\x12K\n\x0eValidateConfig\x12!.management.ValidateConfigRequest\x1a\x16.google.protobuf.Empty\x12i\n\x14\x43reateServiceAccount\x12\'.management.CreateServiceAccountRequest\x1a(.management.CreateServiceAccountResponse\x12\x66\n\x13RenewServiceAccount\x12&.management.RenewServiceAccountRequest\x1a\'.management.RenewServiceAccountResponse\x12V\n\x13ListServiceAccounts\x12\x16.google.protobuf.Empty\x1a\'.management.ListServiceAccountsResponse\x12Y\n\x15\x44\x65stroyServiceAccount\x12(.management.DestroyServiceAccountRequest\x1a\x16.google.protobuf.Empty\x12{\n\x1aKubernetesUpgradePreChecks\x12-.management.KubernetesUpgradePreChecksRequest\x1a..management.KubernetesUpgradePreChecksResponse\x12S\n\x0cReadAuditLog\x12\x1f.management.ReadAuditLogRequest\x1a .management.ReadAuditLogResponse0\x01\x12i\n\x14GetMachineJoinConfig\x12\'.management.GetMachineJoinConfigRequest\x1a(.management.GetMachineJoinConfigResponse\x12Z\n\x0f\x43reateJoinToken\x12\".management.CreateJoinTokenRequest\x1a#.management.CreateJoinTokenResponse\x12i\n\x14ResetNodeUniqueToken\x12\'.management.ResetNodeUniqueTokenRequest\x1a(.management.ResetNodeUniqueTokenResponse\x12Z\n\x0fMachinePowerOff\x12\".management.MachinePowerOffRequest\x1a#.management.MachinePowerOffResponse\x12W\n\x0eMachinePowerOn\x12!.management.MachinePowerOnRequest\x1a\".management.MachinePowerOnResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n-meshlab/live/_generated/omni_management.proto\x12\nmanagement\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a$meshlab/live/_generated/common.proto\"\x86\x02\n\x11KubeconfigRequest\x12\x17\n\x0fservice_account\x18\x01 \x01(\x08\x12\x36\n\x13service_account_ttl\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x1c\n\x14service_account_user\x18\x03 \x01(\t\x12\x1e\n\x16service_account_groups\x18\x04 \x03(\t\x12\x12\n\ngrant_type\x18\x05 \x01(\t\x12\x13\n\x0b\x62reak_glass\x18\x06 \x01(\x08\x12\x1b\n\x13oidc_cache_base_dir\x18\x07 \x01(\t\x12\x1c\n\x14oidc_cache_isolation\x18\x08 \x01(\x08\"(\n\x12KubeconfigResponse\x12\x12\n\nkubeconfig\x18\x01 \x01(\x0c\"6\n\x12TalosconfigRequest\x12\x0b\n\x03raw\x18\x01 \x01(\x08\x12\x13\n\x0b\x62reak_glass\x18\x02 \x01(\x08\"*\n\x13TalosconfigResponse\x12\x13\n\x0btalosconfig\x18\x01 \x01(\x0c\"L\n\x12MachineLogsRequest\x12\x12\n\nmachine_id\x18\x01 \x01(\t\x12\x0e\n\x06\x66ollow\x18\x02 \x01(\x08\x12\x12\n\ntail_lines\x18\x03 \x01(\x05\"\'\n\x15ValidateConfigRequest\x12\x0e\n\x06\x63onfig\x18\x01 \x01(\t\"p\n\x1b\x43reateServiceAccountRequest\x12\x1e\n\x16\x61rmored_pgp_public_key\x18\x01 \x01(\t\x12\x15\n\ruse_user_role\x18\x03 \x01(\x08\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x0c\n\x04name\x18\x05 \x01(\t\"5\n\x1c\x43reateServiceAccountResponse\x12\x15\n\rpublic_key_id\x18\x01 \x01(\t\"J\n\x1aRenewServiceAccountRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x1e\n\x16\x61rmored_pgp_public_key\x18\x02 \x01(\t\"4\n\x1bRenewServiceAccountResponse\x12\x15\n\rpublic_key_id\x18\x01 \x01(\t\",\n\x1c\x44\x65stroyServiceAccountRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\xcb\x03\n\x1bListServiceAccountsResponse\x12P\n\x10service_accounts\x18\x01 \x03(\x0b\x32\x36.management.ListServiceAccountsResponse.ServiceAccount\x1a\xd9\x02\n\x0eServiceAccount\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\\\n\x0fpgp_public_keys\x18\x02 \x03(\x0b\x32\x43.management.ListServiceAccountsResponse.ServiceAccount.PgpPublicKey\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x13\n\x0blast_active\x18\x05 \x01(\t\x1a\xb7\x01\n\x0cPgpPublicKey\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07\x61rmored\x18\x02 \x01(\t\x12.\n\nexpiration\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12+\n\x07\x63reated\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12-\n\tlast_used\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\";\n\x13ReadAuditLogRequest\x12\x12\n\nstart_time\x18\x01 \x01(\t\x12\x10\n\x08\x65nd_time\x18\x02 \x01(\t\")\n\x14ReadAuditLogResponse\x12\x11\n\taudit_log\x18\x01 \x01(\x0c\"J\n\x1bGetMachineJoinConfigRequest\x12\x17\n\x0fuse_grpc_tunnel\x18\x01 \x01(\x08\x12\x12\n\njoin_token\x18\x02 \x01(\t\"C\n\x1cGetMachineJoinConfigResponse\x12\x13\n\x0bkernel_args\x18\x01 \x03(\t\x12\x0e\n\x06\x63onfig\x18\x02 \x01(\t\"[\n\x16\x43reateJoinTokenRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x33\n\x0f\x65xpiration_time\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"%\n\x17\x43reateJoinTokenResponse\x12\n\n\x02id\x18\x01 \x01(\t2\xde\x07\n\x11ManagementService\x12K\n\nKubeconfig\x12\x1d.management.KubeconfigRequest\x1a\x1e.management.KubeconfigResponse\x12N\n\x0bTalosconfig\x12\x1e.management.TalosconfigRequest\x1a\x1f.management.TalosconfigResponse\x12=\n\x0bMachineLogs\x12\x1e.management.MachineLogsRequest\x1a\x0c.common.Data0\x01\x12K\n\x0eValidateConfig\x12!.management.ValidateConfigRequest\x1a\x16.google.protobuf.Empty\x12i\n\x14\x43reateServiceAccount\x12\'.management.CreateServiceAccountRequest\x1a(.management.CreateServiceAccountResponse\x12\x66\n\x13RenewServiceAccount\x12&.management.RenewServiceAccountRequest\x1a\'.management.RenewServiceAccountResponse\x12V\n\x13ListServiceAccounts\x12\x16.google.protobuf.Empty\x1a\'.management.ListServiceAccountsResponse\x12Y\n\x15\x44\x65stroyServiceAccount\x12(.management.DestroyServiceAccountRequest\x1a\x16.google.protobuf.Empty\x12S\n\x0cReadAuditLog\x12\x1f.management.ReadAuditLogRequest\x1a .management.ReadAuditLogResponse0\x01\x12i\n\x14GetMachineJoinConfig\x12\'.management.GetMachineJoinConfigRequest\x1a(.management.GetMachineJoinConfigResponse\x12Z\n\x0f\x43reateJoinToken\x12\".management.CreateJoinTokenRequest\x1a#.management.CreateJoinTokenResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -43,56 +43,38 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_TALOSCONFIGREQUEST']._serialized_end=554
   _globals['_TALOSCONFIGRESPONSE']._serialized_start=556
   _globals['_TALOSCONFIGRESPONSE']._serialized_end=598
-  _globals['_OMNICONFIGRESPONSE']._serialized_start=600
-  _globals['_OMNICONFIGRESPONSE']._serialized_end=640
-  _globals['_MACHINELOGSREQUEST']._serialized_start=642
-  _globals['_MACHINELOGSREQUEST']._serialized_end=718
-  _globals['_VALIDATECONFIGREQUEST']._serialized_start=720
-  _globals['_VALIDATECONFIGREQUEST']._serialized_end=759
-  _globals['_CREATESERVICEACCOUNTREQUEST']._serialized_start=761
-  _globals['_CREATESERVICEACCOUNTREQUEST']._serialized_end=873
-  _globals['_CREATESERVICEACCOUNTRESPONSE']._serialized_start=875
-  _globals['_CREATESERVICEACCOUNTRESPONSE']._serialized_end=928
-  _globals['_RENEWSERVICEACCOUNTREQUEST']._serialized_start=930
-  _globals['_RENEWSERVICEACCOUNTREQUEST']._serialized_end=1004
-  _globals['_RENEWSERVICEACCOUNTRESPONSE']._serialized_start=1006
-  _globals['_RENEWSERVICEACCOUNTRESPONSE']._serialized_end=1058
-  _globals['_DESTROYSERVICEACCOUNTREQUEST']._serialized_start=1060
-  _globals['_DESTROYSERVICEACCOUNTREQUEST']._serialized_end=1104
-  _globals['_LISTSERVICEACCOUNTSRESPONSE']._serialized_start=1107
-  _globals['_LISTSERVICEACCOUNTSRESPONSE']._serialized_end=1566
-  _globals['_LISTSERVICEACCOUNTSRESPONSE_SERVICEACCOUNT']._serialized_start=1221
-  _globals['_LISTSERVICEACCOUNTSRESPONSE_SERVICEACCOUNT']._serialized_end=1566
-  _globals['_LISTSERVICEACCOUNTSRESPONSE_SERVICEACCOUNT_PGPPUBLICKEY']._serialized_start=1383
-  _globals['_LISTSERVICEACCOUNTSRESPONSE_SERVICEACCOUNT_PGPPUBLICKEY']._serialized_end=1566
-  _globals['_KUBERNETESUPGRADEPRECHECKSREQUEST']._serialized_start=1568
-  _globals['_KUBERNETESUPGRADEPRECHECKSREQUEST']._serialized_end=1624
-  _globals['_KUBERNETESUPGRADEPRECHECKSRESPONSE']._serialized_start=1626
-  _globals['_KUBERNETESUPGRADEPRECHECKSRESPONSE']._serialized_end=1690
-  _globals['_READAUDITLOGREQUEST']._serialized_start=1692
-  _globals['_READAUDITLOGREQUEST']._serialized_end=1751
-  _globals['_READAUDITLOGRESPONSE']._serialized_start=1753
-  _globals['_READAUDITLOGRESPONSE']._serialized_end=1794
-  _globals['_GETMACHINEJOINCONFIGREQUEST']._serialized_start=1796
-  _globals['_GETMACHINEJOINCONFIGREQUEST']._serialized_end=1870
-  _globals['_GETMACHINEJOINCONFIGRESPONSE']._serialized_start=1872
-  _globals['_GETMACHINEJOINCONFIGRESPONSE']._serialized_end=1939
-  _globals['_CREATEJOINTOKENREQUEST']._serialized_start=1941
-  _globals['_CREATEJOINTOKENREQUEST']._serialized_end=2032
-  _globals['_CREATEJOINTOKENRESPONSE']._serialized_start=2034
-  _globals['_CREATEJOINTOKENRESPONSE']._serialized_end=2071
-  _globals['_RESETNODEUNIQUETOKENREQUEST']._serialized_start=2073
-  _globals['_RESETNODEUNIQUETOKENREQUEST']._serialized_end=2114
-  _globals['_MACHINEPOWEROFFREQUEST']._serialized_start=2116
-  _globals['_MACHINEPOWEROFFREQUEST']._serialized_end=2160
-  _globals['_MACHINEPOWERONREQUEST']._serialized_start=2162
-  _globals['_MACHINEPOWERONREQUEST']._serialized_end=2205
-  _globals['_MACHINEPOWEROFFRESPONSE']._serialized_start=2207
-  _globals['_MACHINEPOWEROFFRESPONSE']._serialized_end=2232
-  _globals['_MACHINEPOWERONRESPONSE']._serialized_start=2234
-  _globals['_MACHINEPOWERONRESPONSE']._serialized_end=2258
-  _globals['_RESETNODEUNIQUETOKENRESPONSE']._serialized_start=2260
-  _globals['_RESETNODEUNIQUETOKENRESPONSE']._serialized_end=2290
-  _globals['_MANAGEMENTSERVICE']._serialized_start=2293
-  _globals['_MANAGEMENTSERVICE']._serialized_end=3766
+  _globals['_MACHINELOGSREQUEST']._serialized_start=600
+  _globals['_MACHINELOGSREQUEST']._serialized_end=676
+  _globals['_VALIDATECONFIGREQUEST']._serialized_start=678
+  _globals['_VALIDATECONFIGREQUEST']._serialized_end=717
+  _globals['_CREATESERVICEACCOUNTREQUEST']._serialized_start=719
+  _globals['_CREATESERVICEACCOUNTREQUEST']._serialized_end=831
+  _globals['_CREATESERVICEACCOUNTRESPONSE']._serialized_start=833
+  _globals['_CREATESERVICEACCOUNTRESPONSE']._serialized_end=886
+  _globals['_RENEWSERVICEACCOUNTREQUEST']._serialized_start=888
+  _globals['_RENEWSERVICEACCOUNTREQUEST']._serialized_end=962
+  _globals['_RENEWSERVICEACCOUNTRESPONSE']._serialized_start=964
+  _globals['_RENEWSERVICEACCOUNTRESPONSE']._serialized_end=1016
+  _globals['_DESTROYSERVICEACCOUNTREQUEST']._serialized_start=1018
+  _globals['_DESTROYSERVICEACCOUNTREQUEST']._serialized_end=1062
+  _globals['_LISTSERVICEACCOUNTSRESPONSE']._serialized_start=1065
+  _globals['_LISTSERVICEACCOUNTSRESPONSE']._serialized_end=1524
+  _globals['_LISTSERVICEACCOUNTSRESPONSE_SERVICEACCOUNT']._serialized_start=1179
+  _globals['_LISTSERVICEACCOUNTSRESPONSE_SERVICEACCOUNT']._serialized_end=1524
+  _globals['_LISTSERVICEACCOUNTSRESPONSE_SERVICEACCOUNT_PGPPUBLICKEY']._serialized_start=1341
+  _globals['_LISTSERVICEACCOUNTSRESPONSE_SERVICEACCOUNT_PGPPUBLICKEY']._serialized_end=1524
+  _globals['_READAUDITLOGREQUEST']._serialized_start=1526
+  _globals['_READAUDITLOGREQUEST']._serialized_end=1585
+  _globals['_READAUDITLOGRESPONSE']._serialized_start=1587
+  _globals['_READAUDITLOGRESPONSE']._serialized_end=1628
+  _globals['_GETMACHINEJOINCONFIGREQUEST']._serialized_start=1630
+  _globals['_GETMACHINEJOINCONFIGREQUEST']._serialized_end=1704
+  _globals['_GETMACHINEJOINCONFIGRESPONSE']._serialized_start=1706
+  _globals['_GETMACHINEJOINCONFIGRESPONSE']._serialized_end=1773
+  _globals['_CREATEJOINTOKENREQUEST']._serialized_start=1775
+  _globals['_CREATEJOINTOKENREQUEST']._serialized_end=1866
+  _globals['_CREATEJOINTOKENRESPONSE']._serialized_start=1868
+  _globals['_CREATEJOINTOKENRESPONSE']._serialized_end=1905
+  _globals['_MANAGEMENTSERVICE']._serialized_start=1908
+  _globals['_MANAGEMENTSERVICE']._serialized_end=2898
 # @@protoc_insertion_point(module_scope)

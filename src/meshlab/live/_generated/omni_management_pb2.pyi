@@ -52,12 +52,6 @@ class TalosconfigResponse(_message.Message):
     talosconfig: bytes
     def __init__(self, talosconfig: _Optional[bytes] = ...) -> None: ...
 
-class OmniconfigResponse(_message.Message):
-    __slots__ = ("omniconfig",)
-    OMNICONFIG_FIELD_NUMBER: _ClassVar[int]
-    omniconfig: bytes
-    def __init__(self, omniconfig: _Optional[bytes] = ...) -> None: ...
-
 class MachineLogsRequest(_message.Message):
     __slots__ = ("machine_id", "follow", "tail_lines")
     MACHINE_ID_FIELD_NUMBER: _ClassVar[int]
@@ -142,20 +136,6 @@ class ListServiceAccountsResponse(_message.Message):
     service_accounts: _containers.RepeatedCompositeFieldContainer[ListServiceAccountsResponse.ServiceAccount]
     def __init__(self, service_accounts: _Optional[_Iterable[_Union[ListServiceAccountsResponse.ServiceAccount, _Mapping]]] = ...) -> None: ...
 
-class KubernetesUpgradePreChecksRequest(_message.Message):
-    __slots__ = ("new_version",)
-    NEW_VERSION_FIELD_NUMBER: _ClassVar[int]
-    new_version: str
-    def __init__(self, new_version: _Optional[str] = ...) -> None: ...
-
-class KubernetesUpgradePreChecksResponse(_message.Message):
-    __slots__ = ("ok", "reason")
-    OK_FIELD_NUMBER: _ClassVar[int]
-    REASON_FIELD_NUMBER: _ClassVar[int]
-    ok: bool
-    reason: str
-    def __init__(self, ok: _Optional[bool] = ..., reason: _Optional[str] = ...) -> None: ...
-
 class ReadAuditLogRequest(_message.Message):
     __slots__ = ("start_time", "end_time")
     START_TIME_FIELD_NUMBER: _ClassVar[int]
@@ -199,33 +179,3 @@ class CreateJoinTokenResponse(_message.Message):
     ID_FIELD_NUMBER: _ClassVar[int]
     id: str
     def __init__(self, id: _Optional[str] = ...) -> None: ...
-
-class ResetNodeUniqueTokenRequest(_message.Message):
-    __slots__ = ("id",)
-    ID_FIELD_NUMBER: _ClassVar[int]
-    id: str
-    def __init__(self, id: _Optional[str] = ...) -> None: ...
-
-class MachinePowerOffRequest(_message.Message):
-    __slots__ = ("machine_id",)
-    MACHINE_ID_FIELD_NUMBER: _ClassVar[int]
-    machine_id: str
-    def __init__(self, machine_id: _Optional[str] = ...) -> None: ...
-
-class MachinePowerOnRequest(_message.Message):
-    __slots__ = ("machine_id",)
-    MACHINE_ID_FIELD_NUMBER: _ClassVar[int]
-    machine_id: str
-    def __init__(self, machine_id: _Optional[str] = ...) -> None: ...
-
-class MachinePowerOffResponse(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
-
-class MachinePowerOnResponse(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
-
-class ResetNodeUniqueTokenResponse(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...

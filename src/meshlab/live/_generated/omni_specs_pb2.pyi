@@ -428,7 +428,7 @@ class Machines(_message.Message):
     def __init__(self, total: _Optional[int] = ..., healthy: _Optional[int] = ..., connected: _Optional[int] = ..., requested: _Optional[int] = ...) -> None: ...
 
 class ClusterStatusSpec(_message.Message):
-    __slots__ = ("available", "machines", "phase", "ready", "kubernetesAPIReady", "controlplaneReady", "has_connected_control_planes", "use_embedded_discovery_service", "talos_version", "kubernetes_version", "disable_public_discovery_service", "initial_talos_version")
+    __slots__ = ("available", "machines", "phase", "ready", "kubernetesAPIReady", "controlplaneReady", "has_connected_control_planes", "use_embedded_discovery_service", "talos_version", "kubernetes_version", "disable_public_discovery_service", "initial_talos_version", "config_version_contract")
     class Phase(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         UNKNOWN: _ClassVar[ClusterStatusSpec.Phase]
@@ -453,6 +453,7 @@ class ClusterStatusSpec(_message.Message):
     KUBERNETES_VERSION_FIELD_NUMBER: _ClassVar[int]
     DISABLE_PUBLIC_DISCOVERY_SERVICE_FIELD_NUMBER: _ClassVar[int]
     INITIAL_TALOS_VERSION_FIELD_NUMBER: _ClassVar[int]
+    CONFIG_VERSION_CONTRACT_FIELD_NUMBER: _ClassVar[int]
     available: bool
     machines: Machines
     phase: ClusterStatusSpec.Phase
@@ -465,7 +466,8 @@ class ClusterStatusSpec(_message.Message):
     kubernetes_version: str
     disable_public_discovery_service: bool
     initial_talos_version: str
-    def __init__(self, available: _Optional[bool] = ..., machines: _Optional[_Union[Machines, _Mapping]] = ..., phase: _Optional[_Union[ClusterStatusSpec.Phase, str]] = ..., ready: _Optional[bool] = ..., kubernetesAPIReady: _Optional[bool] = ..., controlplaneReady: _Optional[bool] = ..., has_connected_control_planes: _Optional[bool] = ..., use_embedded_discovery_service: _Optional[bool] = ..., talos_version: _Optional[str] = ..., kubernetes_version: _Optional[str] = ..., disable_public_discovery_service: _Optional[bool] = ..., initial_talos_version: _Optional[str] = ...) -> None: ...
+    config_version_contract: str
+    def __init__(self, available: _Optional[bool] = ..., machines: _Optional[_Union[Machines, _Mapping]] = ..., phase: _Optional[_Union[ClusterStatusSpec.Phase, str]] = ..., ready: _Optional[bool] = ..., kubernetesAPIReady: _Optional[bool] = ..., controlplaneReady: _Optional[bool] = ..., has_connected_control_planes: _Optional[bool] = ..., use_embedded_discovery_service: _Optional[bool] = ..., talos_version: _Optional[str] = ..., kubernetes_version: _Optional[str] = ..., disable_public_discovery_service: _Optional[bool] = ..., initial_talos_version: _Optional[str] = ..., config_version_contract: _Optional[str] = ...) -> None: ...
 
 class MachineSetStatusSpec(_message.Message):
     __slots__ = ("phase", "ready", "error", "machines", "config_hash", "machine_allocation", "locked_updates")
@@ -535,41 +537,11 @@ class ClusterMachineConfigStatusSpec(_message.Message):
     cluster_machine_config_sha256: str
     def __init__(self, cluster_machine_config_sha256: _Optional[str] = ...) -> None: ...
 
-class ClusterMachineIdentitySpec(_message.Message):
-    __slots__ = ("node_identity", "etcd_member_id", "nodename", "node_ips", "discovery_service_endpoint", "discovery_service_endpoints")
-    NODE_IDENTITY_FIELD_NUMBER: _ClassVar[int]
-    ETCD_MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
-    NODENAME_FIELD_NUMBER: _ClassVar[int]
-    NODE_IPS_FIELD_NUMBER: _ClassVar[int]
-    DISCOVERY_SERVICE_ENDPOINT_FIELD_NUMBER: _ClassVar[int]
-    DISCOVERY_SERVICE_ENDPOINTS_FIELD_NUMBER: _ClassVar[int]
-    node_identity: str
-    etcd_member_id: int
-    nodename: str
-    node_ips: _containers.RepeatedScalarFieldContainer[str]
-    discovery_service_endpoint: str
-    discovery_service_endpoints: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, node_identity: _Optional[str] = ..., etcd_member_id: _Optional[int] = ..., nodename: _Optional[str] = ..., node_ips: _Optional[_Iterable[str]] = ..., discovery_service_endpoint: _Optional[str] = ..., discovery_service_endpoints: _Optional[_Iterable[str]] = ...) -> None: ...
-
 class ClusterBootstrapStatusSpec(_message.Message):
     __slots__ = ("bootstrapped",)
     BOOTSTRAPPED_FIELD_NUMBER: _ClassVar[int]
     bootstrapped: bool
     def __init__(self, bootstrapped: _Optional[bool] = ...) -> None: ...
-
-class ClusterEndpointSpec(_message.Message):
-    __slots__ = ("management_addresses",)
-    MANAGEMENT_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
-    management_addresses: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, management_addresses: _Optional[_Iterable[str]] = ...) -> None: ...
-
-class LoadBalancerStatusSpec(_message.Message):
-    __slots__ = ("healthy", "stopped")
-    HEALTHY_FIELD_NUMBER: _ClassVar[int]
-    STOPPED_FIELD_NUMBER: _ClassVar[int]
-    healthy: bool
-    stopped: bool
-    def __init__(self, healthy: _Optional[bool] = ..., stopped: _Optional[bool] = ...) -> None: ...
 
 class SiderolinkSpec(_message.Message):
     __slots__ = ("node_subnet", "node_public_key", "last_endpoint", "connected", "virtual_addrport", "remote_addr", "node_unique_token")
@@ -598,12 +570,6 @@ class JoinTokenSpec(_message.Message):
     revoked: bool
     name: str
     def __init__(self, expiration_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., revoked: _Optional[bool] = ..., name: _Optional[str] = ...) -> None: ...
-
-class DefaultJoinTokenSpec(_message.Message):
-    __slots__ = ("token_id",)
-    TOKEN_ID_FIELD_NUMBER: _ClassVar[int]
-    token_id: str
-    def __init__(self, token_id: _Optional[str] = ...) -> None: ...
 
 class JoinTokenStatusSpec(_message.Message):
     __slots__ = ("state", "is_default", "use_count", "expiration_time", "name")

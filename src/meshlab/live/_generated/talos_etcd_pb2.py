@@ -22,20 +22,15 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
-from meshlab.live._generated import common_pb2 as meshlab_dot_live_dot___generated_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n(meshlab/live/_generated/talos_etcd.proto\x12\x1ftalos.resource.definitions.etcd\x1a$meshlab/live/_generated/common.proto\"\x1f\n\nMemberSpec\x12\x11\n\tmember_id\x18\x01 \x01(\t\"\xb2\x01\n\x08SpecSpec\x12\x0c\n\x04name\x18\x01 \x01(\t\x12+\n\x14\x61\x64vertised_addresses\x18\x02 \x03(\x0b\x32\r.common.NetIP\x12\r\n\x05image\x18\x03 \x01(\t\x12,\n\x15listen_peer_addresses\x18\x05 \x03(\x0b\x32\r.common.NetIP\x12.\n\x17listen_client_addresses\x18\x06 \x03(\x0b\x32\r.common.NetIP\"/\n\rPKIStatusSpec\x12\r\n\x05ready\x18\x01 \x01(\x08\x12\x0f\n\x07version\x18\x02 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n(meshlab/live/_generated/talos_etcd.proto\x12\x1ftalos.resource.definitions.etcd\"\x1f\n\nMemberSpec\x12\x11\n\tmember_id\x18\x01 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'meshlab.live._generated.talos_etcd_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_MEMBERSPEC']._serialized_start=115
-  _globals['_MEMBERSPEC']._serialized_end=146
-  _globals['_SPECSPEC']._serialized_start=149
-  _globals['_SPECSPEC']._serialized_end=327
-  _globals['_PKISTATUSSPEC']._serialized_start=329
-  _globals['_PKISTATUSSPEC']._serialized_end=376
+  _globals['_MEMBERSPEC']._serialized_start=77
+  _globals['_MEMBERSPEC']._serialized_end=108
 # @@protoc_insertion_point(module_scope)

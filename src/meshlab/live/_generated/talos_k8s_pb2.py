@@ -25,31 +25,25 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import struct_pb2 as google_dot_protobuf_dot_struct__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\'meshlab/live/_generated/talos_k8s.proto\x12\x1etalos.resource.definitions.k8s\x1a\x1cgoogle/protobuf/struct.proto\"0\n\x1c\x42ootstrapManifestsConfigSpec\x12\x10\n\x08\x63ni_name\x18\x15 \x01(\t\".\n\x0fKubeletSpecSpec\x12\r\n\x05image\x18\x01 \x01(\t\x12\x0c\n\x04\x61rgs\x18\x02 \x03(\t\"Z\n\x0cNodenameSpec\x12\x10\n\x08nodename\x18\x01 \x01(\t\x12\x18\n\x10hostname_version\x18\x02 \x01(\t\x12\x1e\n\x16skip_node_registration\x18\x03 \x01(\x08\"\xd2\x02\n\x0eNodeStatusSpec\x12\x10\n\x08nodename\x18\x01 \x01(\t\x12\x12\n\nnode_ready\x18\x02 \x01(\x08\x12\x15\n\runschedulable\x18\x03 \x01(\x08\x12J\n\x06labels\x18\x04 \x03(\x0b\x32:.talos.resource.definitions.k8s.NodeStatusSpec.LabelsEntry\x12T\n\x0b\x61nnotations\x18\x05 \x03(\x0b\x32?.talos.resource.definitions.k8s.NodeStatusSpec.AnnotationsEntry\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x32\n\x10\x41nnotationsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"5\n\rStaticPodSpec\x12$\n\x03pod\x18\x01 \x01(\x0b\x32\x17.google.protobuf.Struct\"B\n\x13StaticPodStatusSpec\x12+\n\npod_status\x18\x01 \x01(\x0b\x32\x17.google.protobuf.Structb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\'meshlab/live/_generated/talos_k8s.proto\x12\x1etalos.resource.definitions.k8s\x1a\x1cgoogle/protobuf/struct.proto\"0\n\x1c\x42ootstrapManifestsConfigSpec\x12\x10\n\x08\x63ni_name\x18\x15 \x01(\t\".\n\x0fKubeletSpecSpec\x12\r\n\x05image\x18\x01 \x01(\t\x12\x0c\n\x04\x61rgs\x18\x02 \x03(\t\"M\n\x0cManifestSpec\x12=\n\x05items\x18\x01 \x03(\x0b\x32..talos.resource.definitions.k8s.SingleManifest\"Z\n\x0cNodenameSpec\x12\x10\n\x08nodename\x18\x01 \x01(\t\x12\x18\n\x10hostname_version\x18\x02 \x01(\t\x12\x1e\n\x16skip_node_registration\x18\x03 \x01(\x08\"9\n\x0eSingleManifest\x12\'\n\x06object\x18\x01 \x01(\x0b\x32\x17.google.protobuf.Struct\"5\n\rStaticPodSpec\x12$\n\x03pod\x18\x01 \x01(\x0b\x32\x17.google.protobuf.Struct\"B\n\x13StaticPodStatusSpec\x12+\n\npod_status\x18\x01 \x01(\x0b\x32\x17.google.protobuf.Structb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'meshlab.live._generated.talos_k8s_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_NODESTATUSSPEC_LABELSENTRY']._loaded_options = None
-  _globals['_NODESTATUSSPEC_LABELSENTRY']._serialized_options = b'8\001'
-  _globals['_NODESTATUSSPEC_ANNOTATIONSENTRY']._loaded_options = None
-  _globals['_NODESTATUSSPEC_ANNOTATIONSENTRY']._serialized_options = b'8\001'
   _globals['_BOOTSTRAPMANIFESTSCONFIGSPEC']._serialized_start=105
   _globals['_BOOTSTRAPMANIFESTSCONFIGSPEC']._serialized_end=153
   _globals['_KUBELETSPECSPEC']._serialized_start=155
   _globals['_KUBELETSPECSPEC']._serialized_end=201
-  _globals['_NODENAMESPEC']._serialized_start=203
-  _globals['_NODENAMESPEC']._serialized_end=293
-  _globals['_NODESTATUSSPEC']._serialized_start=296
-  _globals['_NODESTATUSSPEC']._serialized_end=634
-  _globals['_NODESTATUSSPEC_LABELSENTRY']._serialized_start=537
-  _globals['_NODESTATUSSPEC_LABELSENTRY']._serialized_end=582
-  _globals['_NODESTATUSSPEC_ANNOTATIONSENTRY']._serialized_start=584
-  _globals['_NODESTATUSSPEC_ANNOTATIONSENTRY']._serialized_end=634
-  _globals['_STATICPODSPEC']._serialized_start=636
-  _globals['_STATICPODSPEC']._serialized_end=689
-  _globals['_STATICPODSTATUSSPEC']._serialized_start=691
-  _globals['_STATICPODSTATUSSPEC']._serialized_end=757
+  _globals['_MANIFESTSPEC']._serialized_start=203
+  _globals['_MANIFESTSPEC']._serialized_end=280
+  _globals['_NODENAMESPEC']._serialized_start=282
+  _globals['_NODENAMESPEC']._serialized_end=372
+  _globals['_SINGLEMANIFEST']._serialized_start=374
+  _globals['_SINGLEMANIFEST']._serialized_end=431
+  _globals['_STATICPODSPEC']._serialized_start=433
+  _globals['_STATICPODSPEC']._serialized_end=486
+  _globals['_STATICPODSTATUSSPEC']._serialized_start=488
+  _globals['_STATICPODSTATUSSPEC']._serialized_end=554
 # @@protoc_insertion_point(module_scope)

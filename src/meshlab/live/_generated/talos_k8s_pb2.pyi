@@ -21,6 +21,12 @@ class KubeletSpecSpec(_message.Message):
     args: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, image: _Optional[str] = ..., args: _Optional[_Iterable[str]] = ...) -> None: ...
 
+class ManifestSpec(_message.Message):
+    __slots__ = ("items",)
+    ITEMS_FIELD_NUMBER: _ClassVar[int]
+    items: _containers.RepeatedCompositeFieldContainer[SingleManifest]
+    def __init__(self, items: _Optional[_Iterable[_Union[SingleManifest, _Mapping]]] = ...) -> None: ...
+
 class NodenameSpec(_message.Message):
     __slots__ = ("nodename", "hostname_version", "skip_node_registration")
     NODENAME_FIELD_NUMBER: _ClassVar[int]
@@ -31,33 +37,11 @@ class NodenameSpec(_message.Message):
     skip_node_registration: bool
     def __init__(self, nodename: _Optional[str] = ..., hostname_version: _Optional[str] = ..., skip_node_registration: _Optional[bool] = ...) -> None: ...
 
-class NodeStatusSpec(_message.Message):
-    __slots__ = ("nodename", "node_ready", "unschedulable", "labels", "annotations")
-    class LabelsEntry(_message.Message):
-        __slots__ = ("key", "value")
-        KEY_FIELD_NUMBER: _ClassVar[int]
-        VALUE_FIELD_NUMBER: _ClassVar[int]
-        key: str
-        value: str
-        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
-    class AnnotationsEntry(_message.Message):
-        __slots__ = ("key", "value")
-        KEY_FIELD_NUMBER: _ClassVar[int]
-        VALUE_FIELD_NUMBER: _ClassVar[int]
-        key: str
-        value: str
-        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
-    NODENAME_FIELD_NUMBER: _ClassVar[int]
-    NODE_READY_FIELD_NUMBER: _ClassVar[int]
-    UNSCHEDULABLE_FIELD_NUMBER: _ClassVar[int]
-    LABELS_FIELD_NUMBER: _ClassVar[int]
-    ANNOTATIONS_FIELD_NUMBER: _ClassVar[int]
-    nodename: str
-    node_ready: bool
-    unschedulable: bool
-    labels: _containers.ScalarMap[str, str]
-    annotations: _containers.ScalarMap[str, str]
-    def __init__(self, nodename: _Optional[str] = ..., node_ready: _Optional[bool] = ..., unschedulable: _Optional[bool] = ..., labels: _Optional[_Mapping[str, str]] = ..., annotations: _Optional[_Mapping[str, str]] = ...) -> None: ...
+class SingleManifest(_message.Message):
+    __slots__ = ("object",)
+    OBJECT_FIELD_NUMBER: _ClassVar[int]
+    object: _struct_pb2.Struct
+    def __init__(self, object: _Optional[_Union[_struct_pb2.Struct, _Mapping]] = ...) -> None: ...
 
 class StaticPodSpec(_message.Message):
     __slots__ = ("pod",)

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from meshlab.live._generated import talos_enums_pb2 as meshlab_dot_live_dot___generated_dot_talos__enums__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n+meshlab/live/_generated/talos_runtime.proto\x12\"talos.resource.definitions.runtime\x1a)meshlab/live/_generated/talos_enums.proto\".\n\x0eUnmetCondition\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\"r\n\x13MachineStatusStatus\x12\r\n\x05ready\x18\x01 \x01(\x08\x12L\n\x10unmet_conditions\x18\x02 \x03(\x0b\x32\x32.talos.resource.definitions.runtime.UnmetCondition\"\xa2\x01\n\x11MachineStatusSpec\x12\x44\n\x05stage\x18\x01 \x01(\x0e\x32\x35.talos.resource.definitions.enums.RuntimeMachineStage\x12G\n\x06status\x18\x02 \x01(\x0b\x32\x37.talos.resource.definitions.runtime.MachineStatusStatus\"\xd2\x02\n\x14PlatformMetadataSpec\x12\x10\n\x08platform\x18\x01 \x01(\t\x12\x10\n\x08hostname\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x0c\n\x04zone\x18\x04 \x01(\t\x12\x15\n\rinstance_type\x18\x05 \x01(\t\x12\x13\n\x0binstance_id\x18\x06 \x01(\t\x12\x13\n\x0bprovider_id\x18\x07 \x01(\t\x12\x0c\n\x04spot\x18\x08 \x01(\x08\x12\x14\n\x0cinternal_dns\x18\t \x01(\t\x12\x14\n\x0c\x65xternal_dns\x18\n \x01(\t\x12P\n\x04tags\x18\x0b \x03(\x0b\x32\x42.talos.resource.definitions.runtime.PlatformMetadataSpec.TagsEntry\x1a+\n\tTagsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x1c\n\x0bMetaKeySpec\x12\r\n\x05value\x18\x01 \x01(\t\"\'\n\x16UniqueMachineTokenSpec\x12\r\n\x05token\x18\x01 \x01(\t\",\n\x0bVersionSpec\x12\x0f\n\x07version\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"2\n\x0e\x44iagnosticSpec\x12\x0f\n\x07message\x18\x01 \x01(\t\x12\x0f\n\x07\x64\x65tails\x18\x02 \x03(\t\"(\n\x11SecurityStateSpec\x12\x13\n\x0bsecure_boot\x18\x01 \x01(\x08\"2\n\x11\x45xtensionMetadata\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\"m\n\x13\x45xtensionStatusSpec\x12\r\n\x05image\x18\x01 \x01(\t\x12G\n\x08metadata\x18\x02 \x01(\x0b\x32\x35.talos.resource.definitions.runtime.ExtensionMetadatab\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n+meshlab/live/_generated/talos_runtime.proto\x12\"talos.resource.definitions.runtime\x1a)meshlab/live/_generated/talos_enums.proto\".\n\x0eUnmetCondition\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\"r\n\x13MachineStatusStatus\x12\r\n\x05ready\x18\x01 \x01(\x08\x12L\n\x10unmet_conditions\x18\x02 \x03(\x0b\x32\x32.talos.resource.definitions.runtime.UnmetCondition\"\xa2\x01\n\x11MachineStatusSpec\x12\x44\n\x05stage\x18\x01 \x01(\x0e\x32\x35.talos.resource.definitions.enums.RuntimeMachineStage\x12G\n\x06status\x18\x02 \x01(\x0b\x32\x37.talos.resource.definitions.runtime.MachineStatusStatus\"\xd2\x02\n\x14PlatformMetadataSpec\x12\x10\n\x08platform\x18\x01 \x01(\t\x12\x10\n\x08hostname\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x0c\n\x04zone\x18\x04 \x01(\t\x12\x15\n\rinstance_type\x18\x05 \x01(\t\x12\x13\n\x0binstance_id\x18\x06 \x01(\t\x12\x13\n\x0bprovider_id\x18\x07 \x01(\t\x12\x0c\n\x04spot\x18\x08 \x01(\x08\x12\x14\n\x0cinternal_dns\x18\t \x01(\t\x12\x14\n\x0c\x65xternal_dns\x18\n \x01(\t\x12P\n\x04tags\x18\x0b \x03(\x0b\x32\x42.talos.resource.definitions.runtime.PlatformMetadataSpec.TagsEntry\x1a+\n\tTagsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\",\n\x0bVersionSpec\x12\x0f\n\x07version\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"2\n\x0e\x44iagnosticSpec\x12\x0f\n\x07message\x18\x01 \x01(\t\x12\x0f\n\x07\x64\x65tails\x18\x02 \x03(\t\"(\n\x11SecurityStateSpec\x12\x13\n\x0bsecure_boot\x18\x01 \x01(\x08\"2\n\x11\x45xtensionMetadata\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\"m\n\x13\x45xtensionStatusSpec\x12\r\n\x05image\x18\x01 \x01(\t\x12G\n\x08metadata\x18\x02 \x01(\x0b\x32\x35.talos.resource.definitions.runtime.ExtensionMetadatab\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -44,18 +44,14 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PLATFORMMETADATASPEC']._serialized_end=794
   _globals['_PLATFORMMETADATASPEC_TAGSENTRY']._serialized_start=751
   _globals['_PLATFORMMETADATASPEC_TAGSENTRY']._serialized_end=794
-  _globals['_METAKEYSPEC']._serialized_start=796
-  _globals['_METAKEYSPEC']._serialized_end=824
-  _globals['_UNIQUEMACHINETOKENSPEC']._serialized_start=826
-  _globals['_UNIQUEMACHINETOKENSPEC']._serialized_end=865
-  _globals['_VERSIONSPEC']._serialized_start=867
-  _globals['_VERSIONSPEC']._serialized_end=911
-  _globals['_DIAGNOSTICSPEC']._serialized_start=913
-  _globals['_DIAGNOSTICSPEC']._serialized_end=963
-  _globals['_SECURITYSTATESPEC']._serialized_start=965
-  _globals['_SECURITYSTATESPEC']._serialized_end=1005
-  _globals['_EXTENSIONMETADATA']._serialized_start=1007
-  _globals['_EXTENSIONMETADATA']._serialized_end=1057
-  _globals['_EXTENSIONSTATUSSPEC']._serialized_start=1059
-  _globals['_EXTENSIONSTATUSSPEC']._serialized_end=1168
+  _globals['_VERSIONSPEC']._serialized_start=796
+  _globals['_VERSIONSPEC']._serialized_end=840
+  _globals['_DIAGNOSTICSPEC']._serialized_start=842
+  _globals['_DIAGNOSTICSPEC']._serialized_end=892
+  _globals['_SECURITYSTATESPEC']._serialized_start=894
+  _globals['_SECURITYSTATESPEC']._serialized_end=934
+  _globals['_EXTENSIONMETADATA']._serialized_start=936
+  _globals['_EXTENSIONMETADATA']._serialized_end=986
+  _globals['_EXTENSIONSTATUSSPEC']._serialized_start=988
+  _globals['_EXTENSIONSTATUSSPEC']._serialized_end=1097
 # @@protoc_insertion_point(module_scope)

@@ -27,19 +27,17 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from meshlab.live._generated import common_pb2 as meshlab_dot_live_dot___generated_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"meshlab/live/_generated/time.proto\x12\x04time\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a$meshlab/live/_generated/common.proto\"\x1d\n\x0bTimeRequest\x12\x0e\n\x06server\x18\x01 \x01(\t\"\x99\x01\n\x04Time\x12\"\n\x08metadata\x18\x01 \x01(\x0b\x32\x10.common.Metadata\x12\x0e\n\x06server\x18\x02 \x01(\t\x12-\n\tlocaltime\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12.\n\nremotetime\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\",\n\x0cTimeResponse\x12\x1c\n\x08messages\x18\x01 \x03(\x0b\x32\n.time.Time2u\n\x0bTimeService\x12\x32\n\x04Time\x12\x16.google.protobuf.Empty\x1a\x12.time.TimeResponse\x12\x32\n\tTimeCheck\x12\x11.time.TimeRequest\x1a\x12.time.TimeResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"meshlab/live/_generated/time.proto\x12\x04time\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a$meshlab/live/_generated/common.proto\"\x99\x01\n\x04Time\x12\"\n\x08metadata\x18\x01 \x01(\x0b\x32\x10.common.Metadata\x12\x0e\n\x06server\x18\x02 \x01(\t\x12-\n\tlocaltime\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12.\n\nremotetime\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\",\n\x0cTimeResponse\x12\x1c\n\x08messages\x18\x01 \x03(\x0b\x32\n.time.Time2A\n\x0bTimeService\x12\x32\n\x04Time\x12\x16.google.protobuf.Empty\x1a\x12.time.TimeResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'meshlab.live._generated.time_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_TIMEREQUEST']._serialized_start=144
-  _globals['_TIMEREQUEST']._serialized_end=173
-  _globals['_TIME']._serialized_start=176
-  _globals['_TIME']._serialized_end=329
-  _globals['_TIMERESPONSE']._serialized_start=331
-  _globals['_TIMERESPONSE']._serialized_end=375
-  _globals['_TIMESERVICE']._serialized_start=377
-  _globals['_TIMESERVICE']._serialized_end=494
+  _globals['_TIME']._serialized_start=145
+  _globals['_TIME']._serialized_end=298
+  _globals['_TIMERESPONSE']._serialized_start=300
+  _globals['_TIMERESPONSE']._serialized_end=344
+  _globals['_TIMESERVICE']._serialized_start=346
+  _globals['_TIMESERVICE']._serialized_end=411
 # @@protoc_insertion_point(module_scope)

@@ -8,14 +8,14 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.messages.call_log import log_call
 from meshlab.live import permission
 from meshlab.live.aws.credentials import AwsCredentials
 from meshlab.live.aws.errors import AwsError, ErrorKind, classify
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.secret import Secret
-from meshlab.live.target import Target
+from meshlab.live.target import DEFAULT_REGION, Target
 from meshlab.model import LiveError
-from meshlab.model.messages.call_log import log_call
 
 RETRY_DELAYS_S = (0.0, 0.5, 2.0)
 """The pause before each attempt of a write."""
@@ -46,14 +46,21 @@ class Bucket:
         The session of the bucket's account, for KMS.
     """
 
-    def __init__(self, target: Target, cluster: str) -> None:
+    def __init__(self, target: Target, cluster: str, key: AwsCredentials | None = None) -> None:
+        """With a `key`, the target's credentials are not used."""
         location = target.state
         assert location is not None
         self._name = location.bucket
         self._prefix = location.get_prefix(cluster)
+        if key is not None:
+            self.aws = self._s3 = AwsSession(
+                location.region, credentials=key, attempts=2, read_timeout_s=READ_TIMEOUT_S
+            )
+            self._s3.service_endpoints |= {"s3": location.endpoint} if location.endpoint else {}
+            return
         account = replace(
             target,
-            region=location.region or target.region,
+            region=location.region or target.region or DEFAULT_REGION,
             aws_profile=location.profile or target.aws_profile,
             clients=target.clients if target.clients and target.clients.aws else None,
         )
@@ -135,6 +142,10 @@ class Bucket:
         prefix = self._prefix + folder
         rows = self._s3.rows("s3", "list_objects_v2", "Contents", Bucket=self._name, Prefix=prefix)
         return [row["Key"].removeprefix(prefix) for row in rows]
+
+    def read_region(self) -> str:
+        """Return the bucket's region; "" if the server names none. Raises `AwsError`."""
+        return str(self._s3.call("s3", "head_bucket", Bucket=self._name).get("BucketRegion", ""))
 
     def upload(self, name: str, path: Path) -> None:
         """Upload a file of any size, unconditionally. Raises `AwsError`."""

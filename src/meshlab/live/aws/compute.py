@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import base64
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -11,9 +10,7 @@ from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.aws.objects import (
     Image,
     Instance,
-    InstanceHealth,
     LaunchTemplate,
-    ScheduledEvent,
     build_tag_specifications,
     parse_tags,
     to_tag_list,
@@ -301,33 +298,6 @@ def _describe_instances(aws: AwsSession, **params: Any) -> list[Instance]:
     return sorted(instances, key=lambda item: item.id)
 
 
-def get_instance_health(aws: AwsSession, ids: Sequence[str]) -> list[InstanceHealth]:
-    """Return the status checks and scheduled events of instances, in the order of `ids`."""
-    rows = aws.rows(
-        "ec2",
-        "describe_instance_status",
-        "InstanceStatuses",
-        InstanceIds=list(ids),
-        IncludeAllInstances=True,
-    )
-    health_by_id = {row["InstanceId"]: _parse_health(row) for row in rows}
-    return [health_by_id[instance_id] for instance_id in ids if instance_id in health_by_id]
-
-
-def _parse_health(row: Mapping[str, Any]) -> InstanceHealth:
-    events = tuple(
-        ScheduledEvent(e["Code"], e.get("Description", ""), e.get("NotBefore"), e.get("NotAfter"))
-        for e in row.get("Events", [])
-    )
-    return InstanceHealth(
-        row["InstanceId"],
-        row["InstanceState"]["Name"],
-        row["InstanceStatus"]["Status"],
-        row["SystemStatus"]["Status"],
-        events,
-    )
-
-
 def is_protected(aws: AwsSession, instance_id: str) -> bool:
     """Whether an instance is protected against termination."""
     params = {"InstanceId": instance_id, "Attribute": "disableApiTermination"}
@@ -364,11 +334,6 @@ def change_type(aws: AwsSession, instance_id: str, instance_type: str) -> None:
     aws.call("ec2", "modify_instance_attribute", InstanceId=instance_id, InstanceType=attribute_value)
 
 
-def reboot(aws: AwsSession, instance_id: str) -> None:
-    """Reboot an instance."""
-    aws.call("ec2", "reboot_instances", InstanceIds=[instance_id])
-
-
 def get_console_output(aws: AwsSession, instance_id: str) -> str:
     """Return up to the last 64 KiB of an instance's serial console output.
 
@@ -377,13 +342,6 @@ def get_console_output(aws: AwsSession, instance_id: str) -> str:
     """
     response = aws.call("ec2", "get_console_output", InstanceId=instance_id, Latest=True)
     return str(response.get("Output", ""))
-
-
-def get_user_data(aws: AwsSession, instance_id: str) -> Secret[bytes]:
-    """Return an instance's decoded user data."""
-    response = aws.call("ec2", "describe_instance_attribute", InstanceId=instance_id, Attribute="userData")
-    raw = response.get("UserData", {}).get("Value") or ""
-    return Secret(base64.b64decode(raw), name=f"user data of {instance_id}")
 
 
 def parse_launch_template(row: Mapping[str, Any]) -> LaunchTemplate:

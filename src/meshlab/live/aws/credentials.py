@@ -6,10 +6,10 @@ import json
 from dataclasses import dataclass
 from pathlib import Path
 
+from meshlab.base.errors import LiveError
 from meshlab.live import private_file
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
-from meshlab.model.errors import LiveError
 
 KEY_FILE = "aws-access-key"
 """The file in an emulated target's directory that holds the AWS emulator's access key."""

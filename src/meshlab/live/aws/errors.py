@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from enum import StrEnum
 
-from meshlab.model.errors import LiveError
+from meshlab.base.errors import LiveError
 
 
 class ErrorKind(StrEnum):

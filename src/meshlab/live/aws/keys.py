@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_strings, dig
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.aws.objects import KmsKey, parse_tags, to_tag_list
 from meshlab.live.aws.session import AwsSession
@@ -21,18 +22,20 @@ EC2_TRUST_POLICY = {
 }
 
 
-def build_unseal_policy(key_arn: str) -> dict[str, Any]:
-    """Return the IAM policy that Vault's awskms seal needs for its key."""
-    return {
-        "Version": "2012-10-17",
-        "Statement": [
-            {
-                "Effect": "Allow",
-                "Action": ["kms:Encrypt", "kms:Decrypt", "kms:DescribeKey"],
-                "Resource": key_arn,
-            }
-        ],
+INSTANCE_ADDRESS_KEY = "aws:Ec2InstanceSourcePrivateIPv4"
+"""The IAM condition key that holds the private address of the instance to which a role's credentials were issued."""
+
+
+def build_unseal_policy(key_arn: str, addresses: Sequence[str] = ()) -> dict[str, Any]:
+    """Return the IAM policy that Vault's awskms seal needs for its key. `addresses` limits it to those instances."""
+    statement: dict[str, Any] = {
+        "Effect": "Allow",
+        "Action": ["kms:Encrypt", "kms:Decrypt", "kms:DescribeKey"],
+        "Resource": key_arn,
     }
+    if addresses:
+        statement["Condition"] = {"IpAddress": {INSTANCE_ADDRESS_KEY: list(addresses)}}
+    return {"Version": "2012-10-17", "Statement": [statement]}
 
 
 def create_key(aws: AwsSession, description: str, tags: Mapping[str, str]) -> KmsKey:
@@ -132,10 +135,23 @@ def create_role(aws: AwsSession, name: str, tags: Mapping[str, str]) -> str:
     return str(response["Role"]["Arn"])
 
 
-def allow_unseal(aws: AwsSession, role: str, key_arn: str) -> None:
+def allow_unseal(aws: AwsSession, role: str, key_arn: str, addresses: Sequence[str] = ()) -> None:
     """Allow a role to use a key for Vault auto-unseal. Idempotent."""
-    document = json.dumps(build_unseal_policy(key_arn))
+    document = json.dumps(build_unseal_policy(key_arn, addresses))
     aws.call("iam", "put_role_policy", RoleName=role, PolicyName=UNSEAL_POLICY_NAME, PolicyDocument=document)
+
+
+def read_unseal_addresses(aws: AwsSession, role: str) -> list[str] | None:
+    """Return the addresses to which a role's unseal policy is limited; None if the role has no such policy."""
+    response = _get_iam_entity(aws, "get_role_policy", RoleName=role, PolicyName=UNSEAL_POLICY_NAME)
+    if response is None:
+        return None
+    conditions = (
+        dig(statement, "Condition", "IpAddress") for statement in response["PolicyDocument"]["Statement"]
+    )
+    return sorted(
+        address for condition in conditions for address in as_strings(dig(condition, INSTANCE_ADDRESS_KEY))
+    )
 
 
 def create_instance_profile(aws: AwsSession, name: str, tags: Mapping[str, str]) -> str:

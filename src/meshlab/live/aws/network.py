@@ -165,11 +165,6 @@ def associate_address(aws: AwsSession, address: str, instance: str) -> str:
     return str(aws.call("ec2", "associate_address", AllowReassociation=True, **params)["AssociationId"])
 
 
-def disassociate_address(aws: AwsSession, association: str) -> None:
-    """Disassociate an Elastic IP from its instance."""
-    aws.call("ec2", "disassociate_address", AssociationId=association)
-
-
 def release_address(aws: AwsSession, address: str) -> None:
     """Release an Elastic IP."""
     aws.call("ec2", "release_address", AllocationId=address)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from datetime import datetime
 from typing import Any
 
 
@@ -129,31 +128,6 @@ class Instance:
     on_demand: bool = True
     tags: Mapping[str, str] = field(default_factory=dict)
     description: Mapping[str, Any] = field(default_factory=dict, compare=False, repr=False)
-
-
-@dataclass(frozen=True)
-class ScheduledEvent:
-    """A scheduled event for an instance, such as a reboot or retirement."""
-
-    code: str
-    description: str
-    not_before: datetime | None
-    not_after: datetime | None
-
-
-@dataclass(frozen=True)
-class InstanceHealth:
-    """An instance's EC2 status checks and scheduled events.
-
-    `instance` and `system` are the results of the two checks: ``ok``, ``impaired``, ``initializing``,
-    ``insufficient-data`` or ``not-applicable``.
-    """
-
-    id: str
-    state: str
-    instance: str
-    system: str
-    events: tuple[ScheduledEvent, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -11,12 +11,12 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
+from meshlab.base.errors import LiveError
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.target import Target
-from meshlab.model.errors import LiveError
+from meshlab.model.hardware.billing import EBS_TYPES, get_billing_category, get_price_region
 from meshlab.model.tables.loading import RangeRow, make_price_key
 from meshlab.model.topology import Topology
-from meshlab.planning.cost.line import EBS_TYPES, get_billing_category, get_price_region
 
 PRICING_REGION = "us-east-1"
 """One of the few regions with a Pricing API endpoint. It serves all regions' prices [AWS Price List Query API]."""

@@ -13,19 +13,18 @@ from contextlib import contextmanager
 from copy import copy, deepcopy
 from dataclasses import dataclass
 from functools import cache
-from ipaddress import ip_address
 from typing import Any
-from urllib.parse import urlsplit
 from weakref import WeakKeyDictionary
 
+from meshlab.base.errors import LiveError
+from meshlab.base.messages.call_log import log_call
+from meshlab.base.single_flight import SingleFlightCache
 from meshlab.live import permission
 from meshlab.live.aws.credentials import DUMMY_CREDENTIALS, AwsCredentials
 from meshlab.live.aws.errors import AwsError, ErrorKind, classify
 from meshlab.live.clients import Clients, describe_client_error, describe_unbound
-from meshlab.live.target import Target
-from meshlab.model.errors import LiveError
-from meshlab.model.messages.call_log import log_call
-from meshlab.single_flight import SingleFlightCache
+from meshlab.live.registry import is_loopback
+from meshlab.live.target import DEFAULT_REGION, Target
 
 _READ_PREFIXES = ("describe_", "get_", "list_", "lookup_", "search_", "simulate_")
 _CREATE_PREFIXES = ("create_", "run_", "allocate_")
@@ -74,16 +73,6 @@ class AwsCallRecord:
     seconds: float
 
 
-def _is_loopback(url: str) -> bool:
-    host = urlsplit(url).hostname or ""
-    if host == "localhost":
-        return True
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return False
-
-
 class AwsSession:
     """The AWS clients for one account and region.
 
@@ -124,7 +113,7 @@ class AwsSession:
         clock: Callable[[], float] = time.monotonic,
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
-        if endpoint_url is not None and not _is_loopback(endpoint_url):
+        if endpoint_url is not None and not is_loopback(endpoint_url):
             raise NotLoopback(
                 f"the AWS endpoint {endpoint_url} is not local; custom endpoints are only for the embedded cluster"
             )
@@ -164,7 +153,7 @@ class AwsSession:
     ) -> AwsSession:
         """Create a session for a target's real or emulated AWS account."""
         return cls(
-            target.region,
+            target.region or DEFAULT_REGION,
             endpoint_url=target.aws_endpoint or None,
             profile=None if target.aws_endpoint else target.aws_profile or None,
             credentials=AwsCredentials.load(target)
@@ -220,7 +209,7 @@ class AwsSession:
     def _create_client(self, name: str, retry: bool) -> Any:
         from botocore.config import Config
 
-        from meshlab.version import __version__
+        from meshlab.base.version import __version__
 
         config_options: dict[str, Any] = {
             "retries": {"mode": "standard", "total_max_attempts": self._attempts if retry else 1},

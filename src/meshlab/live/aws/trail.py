@@ -16,12 +16,12 @@ _FINISHED_STATUSES = ("Successful", "Failed", "Cancelled")
 
 
 def find_reservations(
-    aws: AwsSession, addresses: Iterable[str], tags: dict[str, str]
+    aws: AwsSession, addresses: Iterable[str], tags: dict[str, str], stated_vpc_ids: Iterable[str]
 ) -> list[dict[str, Any]]:
-    """Return the reservations of instances that have the tags, or one of the addresses in the same VPC.
+    """Return the reservations of instances that have the tags, or one of the addresses in the same or a stated VPC.
 
     A terminated instance loses its address but keeps its tags for about an hour. Other VPCs may reuse the
-    addresses, so they are searched only if no instance has the tags.
+    addresses, so they are not searched.
     """
 
     def describe(*filters: dict[str, Any]) -> list[dict[str, Any]]:
@@ -29,11 +29,12 @@ def find_reservations(
 
     rows = describe(*({"Name": f"tag:{name}", "Values": [value]} for name, value in sorted(tags.items())))
     vpc_ids = {instance["VpcId"] for row in rows for instance in row["Instances"] if instance.get("VpcId")}
-    vpc_filters = [{"Name": "vpc-id", "Values": sorted(vpc_ids)}] if vpc_ids else []
-    sorted_addresses = sorted(addresses)
+    vpc_ids.update(stated_vpc_ids)
+    vpc_filter = {"Name": "vpc-id", "Values": sorted(vpc_ids)}
+    sorted_addresses = sorted(addresses) if vpc_ids else []
     for start in range(0, len(sorted_addresses), MAX_FILTER_VALUES):
         batch = sorted_addresses[start : start + MAX_FILTER_VALUES]
-        rows += describe({"Name": "private-ip-address", "Values": batch}, *vpc_filters)
+        rows += describe({"Name": "private-ip-address", "Values": batch}, vpc_filter)
     rows_by_id = {row["ReservationId"]: row for row in rows}
     return [rows_by_id[name] for name in sorted(rows_by_id)]
 

@@ -6,11 +6,11 @@ import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from meshlab.base.parsing import read_text
 from meshlab.live.clients import describe_unbound
 from meshlab.live.errors import NoRouteError
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.secret import Secret
-from meshlab.model.parsing import read_text
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target

@@ -7,14 +7,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, date, datetime, timedelta
 from typing import Any
 
+from meshlab.base.errors import LiveError
+from meshlab.base.messages.call_log import log_call
 from meshlab.live import permission, rpc
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.connection import open_channel
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.secret import Secret
 from meshlab.live.talos.resources import Resource, ResourceType, from_message
-from meshlab.model.errors import LiveError
-from meshlab.model.messages.call_log import log_call
 
 UNKNOWN_OUTCOME_CODES = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "UNKNOWN", "INTERNAL")
 """gRPC codes for which the call may or may not have taken effect."""

@@ -61,19 +61,27 @@ def diff_template(
     meshlab.live.omni.template.TemplateError
         The template is not valid.
     """
-    resources = (*template.read(text), *extra_resources)
+    return diff_resources(client, [*template.read(text), *extra_resources])
+
+
+def diff_resources(
+    client: OmniClient,
+    resources: Sequence[template.DesiredResource],
+    patches: Sequence[Resource] | None = None,
+) -> list[TemplateChange]:
+    """Return the ordered changes that give a cluster these resources, of which the ``Cluster`` is the first.
+
+    `patches` stand in for the config patches that Omni has.
+    """
     desired_resources = list({(item.kind.name, item.id): item for item in resources}.values())
     if install_disks.uses_resources(client):
         desired_resources = list(install_disks.extract_disk_resources(desired_resources))
-    # `template.read` returns the Cluster resource first.
     cluster_name = desired_resources[0].id
-    existing_resources = {
-        (item.type, item.id): item
-        for item in (
-            *list_cluster_resources(client, cluster_name),
-            *machine_labels.list_managed(client, cluster_name),
-        )
-    }
+    live = [*list_cluster_resources(client, cluster_name), *machine_labels.list_managed(client, cluster_name)]
+    if patches is not None:
+        live = [item for item in live if item.type != types.CONFIG_PATCH.name]
+        live += [patch for patch in patches if not patch.owner]
+    existing_resources = {(item.type, item.id): item for item in live}
     differences = []
     for item in desired_resources:
         current = existing_resources.pop((item.kind.name, item.id), None)
@@ -88,8 +96,9 @@ def diff_template(
         if current is None or not is_up_to_date(desired, current):
             differences.append(TemplateChange(item.kind, item.id, desired, current))
     differences += [_plan_removal(item) for item in existing_resources.values()]
-    if extra_resources:  # Omni does not release a machine that has lost its class label
-        class_members = {item.id for item in extra_resources if machine_labels.CLASS_LABEL in item.labels}
+    # Omni does not release a machine that has lost its class label.
+    if any(item.kind is types.MACHINE_LABELS for item in resources):
+        class_members = {item.id for item in resources if machine_labels.CLASS_LABEL in item.labels}
         allocated_nodes = client.resources(
             types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: cluster_name, types.LABEL_BY_CLASS: ""}
         )

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
+from meshlab.base.errors import MeshlabError
 from meshlab.live.secret import Secret
-from meshlab.model.errors import MeshlabError
 
 SIGNED_HEADERS = (
     "x-sidero-timestamp",

@@ -9,11 +9,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from meshlab.base.errors import MeshlabError
+from meshlab.base.units import parse_go_duration
 from meshlab.live import yaml_text
 from meshlab.live.omni import resources as types
 from meshlab.live.talos.resources import ResourceType
-from meshlab.model.errors import MeshlabError
-from meshlab.model.units import parse_go_duration
 
 SUPPORTED_KEYS = {
     "Cluster": "kind name kubernetes talos features systemExtensions patches",

@@ -8,12 +8,12 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 from urllib.parse import urlsplit
 
+from meshlab.base.errors import LiveError
+from meshlab.base.messages.call_log import log_call
 from meshlab.live import permission, rpc
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.talos.tls_tunnel import TlsTunnel, tls_context
-from meshlab.model.errors import LiveError
-from meshlab.model.messages.call_log import log_call
 
 TALOS_PORT = 50000
 
@@ -47,6 +47,11 @@ class Channel(ABC):
         self.timeout_s = timeout_s
         self._channel = channel
         self._stubs: dict[str, rpc.Stub] = {}
+
+    @property
+    def server_fingerprint(self) -> str:
+        """The fingerprint of the machine's certificate, once a call has reached it. Empty through a proxy."""
+        return ""
 
     def close(self) -> None:
         """Close the channel, failing any calls in progress."""
@@ -184,6 +189,10 @@ class TalosChannel(Channel):
             ],
         )
         super().__init__(host, channel, timeout_s)
+
+    @property
+    def server_fingerprint(self) -> str:
+        return self._tunnel.server_fingerprint
 
     def close(self) -> None:
         """Close the channel and its tunnel, failing any calls in progress."""

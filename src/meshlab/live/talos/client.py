@@ -118,6 +118,11 @@ class TalosClient:
         """The target machine's name or address, as passed by the caller."""
         return self.node or self._channel.host
 
+    @property
+    def server_fingerprint(self) -> str:
+        """The fingerprint of the endpoint's certificate, once a call has reached it."""
+        return self._channel.server_fingerprint
+
     def set_timeout(self, timeout_s: float) -> TalosClient:
         """Set the default deadline and return this client."""
         self._channel.timeout_s = timeout_s
@@ -203,10 +208,6 @@ class TalosClient:
     def mounts(self) -> list[Any]:
         """Return a ``machine.MountStat`` for each mounted file system."""
         return list(self._call_machine("Mounts").stats)
-
-    def dmesg(self) -> str:
-        """Return the kernel log."""
-        return b"".join(self.read_dmesg()).decode(errors="replace")
 
     def read_dmesg(self) -> Iterator[bytes]:
         """Stream the kernel log in chunks."""

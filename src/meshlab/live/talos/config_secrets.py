@@ -9,9 +9,9 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from meshlab.base.masking.text import may_hold_secret
+from meshlab.base.masking.vocabulary import SECRET_NAMES
 from meshlab.live.secret import Secret
-from meshlab.model.masking.text import may_hold_secret
-from meshlab.model.masking.vocabulary import SECRET_NAMES
 
 _PUBLIC_PATH_PATTERN = re.compile(
     r"""(?:

@@ -11,10 +11,10 @@ from typing import Any
 
 import yaml
 
+from meshlab.base.errors import LiveError
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos.config_layout.folding import find_document_key
-from meshlab.model.errors import LiveError
 
 # Go accepts tabs between tokens, as libyaml does and the pure Python parser does not.
 _LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshlab.model.errors import LiveError
+from meshlab.base.errors import LiveError
 
 
 class TalosError(LiveError):

@@ -10,8 +10,8 @@ import hashlib
 import re
 from collections.abc import Sequence
 
+from meshlab.base.messages.call_log import log_call
 from meshlab.live.talos.extensions import EMPTY_SCHEMATIC
-from meshlab.model.messages.call_log import log_call
 
 PUBLIC_HOST = "factory.talos.dev"
 SCHEMATICS_URL = f"https://{PUBLIC_HOST}/schematics"

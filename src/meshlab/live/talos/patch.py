@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from meshlab.base.errors import InputError
 from meshlab.live import yaml_text
-from meshlab.model.errors import InputError
 from meshlab.model.spec.patch_merge import (
     STRING_MAPS,
     Document,

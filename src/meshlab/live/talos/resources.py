@@ -274,6 +274,7 @@ BOOTSTRAP_MANIFESTS = ResourceType(
     "talos_k8s",
     "BootstrapManifestsConfigSpec",
 )
+MANIFEST = ResourceType("Manifests.kubernetes.talos.dev", "controlplane", "talos_k8s", "ManifestSpec")
 DIAGNOSTIC = ResourceType(
     "Diagnostics.runtime.talos.dev",
     "runtime",
@@ -372,6 +373,7 @@ TALOS_TYPES: Mapping[str, ResourceType] = {
         STATIC_POD,
         STATIC_POD_STATUS,
         BOOTSTRAP_MANIFESTS,
+        MANIFEST,
         DIAGNOSTIC,
         SIDEROLINK_STATUS,
         DISK,

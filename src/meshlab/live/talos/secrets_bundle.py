@@ -10,13 +10,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal, get_args
 
+from meshlab.base.errors import MeshlabError
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
 from meshlab.live.talos.config_layout.folding import fold_documents
 from meshlab.live.talos.config_layout.key_paths import read_path
 from meshlab.live.talos.pki import CertificateAndKey
-from meshlab.model.errors import MeshlabError
 
 TOKEN_ALPHABET = string.digits + string.ascii_lowercase
 

@@ -8,11 +8,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 
+from meshlab.base.errors import MeshlabError
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
 from meshlab.live.talos.secrets_bundle import SecretsBundle, encode
-from meshlab.model.errors import MeshlabError
 
 ADMIN_ROLE = "os:admin"
 

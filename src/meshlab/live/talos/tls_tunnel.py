@@ -65,6 +65,7 @@ class _TunnelState:
     server_name: str | None
     connect_timeout_s: float
     fingerprint: str = ""
+    server_fingerprint: str = ""
     problem: str = ""
     """The last connection's error message; empty if it succeeded."""
     timed_out: bool = False
@@ -120,6 +121,11 @@ class TlsTunnel:
     def open_channel(self, options: ChannelOptions) -> Any:
         """Return a gRPC channel through this tunnel."""
         return self._endpoint.open_channel(options)
+
+    @property
+    def server_fingerprint(self) -> str:
+        """The fingerprint of the last connection's certificate. Empty before the first."""
+        return self._state.server_fingerprint
 
     @property
     def problem(self) -> str:
@@ -206,7 +212,9 @@ async def _relay_connection(
             state.record_outcome(f"cannot connect to {state.host}:{state.port}: {error.strerror or error}")
             return
         state.record_activity()
-        mismatch = _check_fingerprint(state, remote_writer.get_extra_info("ssl_object"))
+        certificate = remote_writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
+        state.server_fingerprint = fingerprint(certificate or b"")
+        mismatch = _check_fingerprint(state)
         state.record_outcome(mismatch, certificate_rejected=bool(mismatch))
         if state.certificate_rejected:
             return
@@ -225,12 +233,10 @@ async def _relay_connection(
                 stream.transport.abort()
 
 
-def _check_fingerprint(state: _TunnelState, tls: ssl.SSLObject) -> str:
+def _check_fingerprint(state: _TunnelState) -> str:
     """Return an error message if the certificate does not match the pinned fingerprint, or an empty string."""
-    if not state.fingerprint:
-        return ""
-    actual = fingerprint(tls.getpeercert(binary_form=True) or b"")
-    if actual == state.fingerprint:
+    actual = state.server_fingerprint
+    if state.fingerprint in ("", actual):
         return ""
     return (
         f"{state.host}:{state.port} is not the expected machine: its certificate fingerprint is {actual}, not"

@@ -6,10 +6,8 @@ developer.hashicorp.com (health, HA status and Raft).
 
 from meshlab.live.vault.client import (
     Autopilot,
-    AutopilotServer,
     Health,
     InitKeys,
-    RaftPeer,
     Seal,
     VaultClient,
     VaultError,
@@ -18,10 +16,8 @@ from meshlab.live.vault.client import (
 
 __all__ = [
     "Autopilot",
-    "AutopilotServer",
     "Health",
     "InitKeys",
-    "RaftPeer",
     "Seal",
     "VaultClient",
     "VaultError",

@@ -8,10 +8,10 @@ from typing import Any
 import hvac
 import requests
 
+from meshlab.base.messages.call_log import log_call
 from meshlab.live.clients import describe_client_error, without_userinfo
 from meshlab.live.secret import Secret
 from meshlab.live.vault.client import Health, VaultClient, VaultError
-from meshlab.model.messages.call_log import log_call
 
 
 class BoundVaultClient(VaultClient):

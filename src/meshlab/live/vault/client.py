@@ -67,16 +67,6 @@ class Seal:
 
 
 @dataclass(frozen=True)
-class RaftPeer:
-    """One member of Vault's raft group, as its leader lists it."""
-
-    node: str
-    address: str
-    leader: bool
-    voter: bool
-
-
-@dataclass(frozen=True)
 class AutopilotServer:
     """A server's autopilot state.
 
@@ -309,23 +299,6 @@ class VaultClient:
         """Discard the unseal keys submitted so far."""
         with self._translate_errors(mutating=True):
             self._client.sys.submit_unseal_key(reset=True)
-
-    def join(self, leader_url: str, *, ca_certificate: str = "") -> None:
-        """Join another server's Raft cluster, for setups without ``retry_join``."""
-        with self._translate_errors(mutating=True):
-            self._client.sys.join_raft_cluster(
-                leader_api_addr=leader_url, retry=True, leader_ca_cert=ca_certificate or None
-            )
-
-    def raft_peers(self) -> tuple[RaftPeer, ...]:
-        """Return the members of the Raft cluster."""
-        with self._translate_errors(mutating=False):
-            data = self._client.sys.read_raft_config()["data"]["config"]["servers"]
-        peers = (
-            RaftPeer(server["node_id"], server["address"], bool(server["leader"]), bool(server["voter"]))
-            for server in data
-        )
-        return tuple(sorted(peers, key=lambda peer: peer.node))
 
     def autopilot(self) -> Autopilot:
         """Return the autopilot state. hvac has no method for this endpoint."""

@@ -7,8 +7,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from meshlab.base.messages.call_log import log_call
 from meshlab.live.kubernetes_transport import KubernetesError
-from meshlab.model.messages.call_log import log_call
 
 Dial = Callable[[bool], ssl.SSLSocket]
 """Opens a connection and completes the TLS handshake. The argument enables certificate verification."""

@@ -6,10 +6,10 @@ that provide one service together.
 
 from __future__ import annotations
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.assumptions.scope import ADMISSION, compute_scope
 from meshlab.model.components import Workload
 from meshlab.model.constraints import Volume
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.platform.platform import Platform, ServingGroup
 from meshlab.model.platform.pod_replacement import find_failover_blocker
 from meshlab.model.platform.profiles import NO_SOFTWARE, UNKNOWN_STATEFUL

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from meshlab.model.messages.sanitize import format_count, join_truncated
+from meshlab.base.messages.sanitize import format_count, join_truncated
 from meshlab.model.topology import Topology
 
 WORKLOADS = "workloads"

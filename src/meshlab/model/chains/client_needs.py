@@ -13,13 +13,13 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import lru_cache
 
+from meshlab.base.units import humanize_bytes
 from meshlab.model.components.workload import Workload
 from meshlab.model.profiles.clients import get_deployment
 from meshlab.model.profiles.deployment import MAINNET, ChainClient
 from meshlab.model.profiles.options import get_key, list_values
 from meshlab.model.tables.clients import build_row_selector
 from meshlab.model.tables.loading import UNIT_SCALE, RangeRow, WorkloadRowKey, load_requirements_table
-from meshlab.model.units import humanize_bytes
 
 Requirements = Mapping[WorkloadRowKey, RangeRow]
 MEMORY_MARGIN = 0.3

@@ -8,13 +8,12 @@ The load is that of a Service. The requests to its workloads add up. Each replic
 load is that of the smallest replica that serves. Capacity plans keep it within `max-load`, because a queue grows
 steeply near the limit, and a short overload can then outlast its cause.
 
-N+1 is the requirement that the cluster still serves after the loss of any one failure domain.
+These are the inputs of the request model. Whether a chain survives a loss is decided by `simulate.verdict`.
 """
 
 from __future__ import annotations
 
 import math
-from bisect import bisect_left
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -22,18 +21,17 @@ from datetime import UTC, date, datetime
 from statistics import NormalDist
 from typing import NamedTuple
 
+from meshlab.base.distribution import Distribution
+from meshlab.base.environment.clock import today
+from meshlab.base.errors import InputError
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.chains.replicas import get_pod_limit
 from meshlab.model.components.workload import Workload
-from meshlab.model.distribution import Distribution
-from meshlab.model.environment.clock import today
-from meshlab.model.errors import InputError
 from meshlab.model.inputs import Measurement
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.platform.chain_service import ChainService
 from meshlab.model.tables.clients import RowSelector
 from meshlab.model.tables.loading import UNIT_SCALE, RangeRow, load_growth_table
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_duration
 
 FULL = 1 + 1e-9
 """A higher load is an overload. The epsilon absorbs floating-point error."""
@@ -53,6 +51,14 @@ class Ramp(NamedTuple):
         """Return the amount after some days. It never shrinks."""
         return self.level + max(self.daily_growth, 0.0) * days
 
+    def plus(self, other: Ramp, factor: float = 1.0) -> Ramp:
+        """Return the sum with a multiple of another ramp."""
+        return Ramp(self.level + factor * other.level, self.daily_growth + factor * other.daily_growth)
+
+    def advance(self, days: float, scale: float = 1.0) -> Ramp:
+        """Return the ramp that starts after some days, multiplied by `scale`."""
+        return Ramp(scale * self.after(days), scale * self.daily_growth)
+
 
 class ReplicaSize(NamedTuple):
     """The requests per second that each replica of a workload can serve, and its cores. 0 is unknown."""
@@ -65,7 +71,7 @@ class ReplicaSize(NamedTuple):
 
 @dataclass(frozen=True)
 class ChainLoad:
-    """The peak demand on the Service of `workload`, its main one, from `day` on. An amount of 0 is unknown.
+    """The peak demand on the Service of `workload`, its main one. An amount of 0 is unknown.
 
     Attributes
     ----------
@@ -81,8 +87,6 @@ class ChainLoad:
         The limits of each workload. One that states no limit has the lowest of the others.
     max_load, max_latency_s
         The highest load and p99 that a single loss may cause: the lowest that any of the workloads states.
-    min_serving
-        For a chain without a spare replica, how many a loss must leave, whatever the load. Otherwise 0.
     """
 
     workload: Workload
@@ -95,20 +99,9 @@ class ChainLoad:
     start_day: int = 0
     peak_cores: float = 0.0
     replicas: int = 1
-    day: date | None = None
     sizes: tuple[ReplicaSize, ...] = ()
     max_load: float = DEFAULT_MAX_LOAD
     max_latency_s: float | None = None
-    min_serving: int = 0
-
-    @property
-    def has_unequal_limits(self) -> bool:
-        """Whether some replicas can serve more requests than others."""
-        return len({size.limit for size in self.sizes}) > 1
-
-    def sum_limits(self, machines: Sequence[str]) -> float:
-        """Return the requests per second that the replicas on some machines can serve together; 0 if unknown."""
-        return sum(self.on([name]).limit for name in machines)
 
     def narrow(self, workload: str) -> ChainLoad:
         """Return the same demand, with the limits of one workload's replicas instead of the lowest."""
@@ -126,19 +119,6 @@ class ChainLoad:
     def is_known(self) -> bool:
         """Whether there is both a demand and a limit."""
         return bool((self.rate.level and self.limit) or self.serving_cores.level)
-
-    @property
-    def needs_spare(self) -> bool:
-        """Whether N+1 covers the requests, or asks for a spare replica."""
-        if self.min_serving or self.max_latency_s is not None:
-            return True
-        has_stated_load = bool(self.rate.level and self.limit)
-        return self.is_known and (self.replicas > 1 or has_stated_load)
-
-    @property
-    def is_planned(self) -> bool:
-        """Whether capacity plans size the chain for its requests."""
-        return self.needs_spare or (self.is_known and bool(self.steps or self.rate.daily_growth))
 
     @property
     def grows(self) -> bool:
@@ -164,13 +144,24 @@ class ChainLoad:
         """Return the peak requests per second after some days."""
         return self.rate.after(days) * self.get_scale(days)
 
+    def advance(self, days: int) -> ChainLoad:
+        """Return the demand as it will be after some days."""
+        if not days:
+            return self
+        scale = self.get_scale(days)
+        return replace(
+            self,
+            rate=self.rate.advance(days, scale),
+            serving_cores=self.serving_cores.advance(days, scale),
+            following_cores=self.following_cores.advance(days),
+            steps=tuple((day - days, factor) for day, factor in self.steps if day > days),
+            start_day=max(self.start_day - days, 0),
+        )
+
     def get_needed_cores(self, serving: int, days: float = 0) -> float:
         """Return the cores with which each of `serving` replicas stays within `max_load`."""
-        return self._get_used_cores(serving * self.max_load, days)
-
-    def _get_used_cores(self, serving: float, days: float) -> float:
         serving_cores = self.serving_cores.after(days) * self.get_scale(days)
-        return self.following_cores.after(days) + serving_cores / serving
+        return self.following_cores.after(days) + serving_cores / (serving * self.max_load)
 
     def count_busy_replicas(self, days: float = 0) -> float | None:
         """Return how many replicas the peak fills after some days, by requests or by CPU; None if that is unknown."""
@@ -183,75 +174,16 @@ class ChainLoad:
         spare_cores = self.cores - self.following_cores.after(days)
         return max(by_requests, serving_cores / spare_cores if spare_cores > 0 else math.inf)
 
-    def get_load(self, serving: int, days: float = 0) -> float | None:
+    def get_load(self, serving: int) -> float | None:
         """Return the load of `serving` replicas: None if it is unknown, and infinite without a replica."""
-        busy = self.count_busy_replicas(days)
+        busy = self.count_busy_replicas()
         if not busy:  # Unknown, or no requests
             return busy
         return busy / serving if serving else math.inf
 
-    def is_overloaded(self, serving: int, days: float = 0) -> bool:
-        """Return whether the peak is known to exceed what `serving` replicas can serve."""
-        return (self.get_load(serving, days) or 0.0) > FULL
-
-    def exceeds_margin(self, serving: int, days: float = 0) -> bool:
-        """Return whether the peak is known to take `serving` replicas beyond `max_load`, or they are too few."""
-        if serving < self.min_serving and days >= self.start_day:
-            return True
-        return (self.get_load(serving, days) or 0.0) > self.max_load * FULL
-
-    def find_overload_day(self, serving: int, last_day: int) -> int | None:
-        """Return the first day on which `serving` replicas exceed `max_load`; None if that is after `last_day`."""
-        days = bisect_left(range(last_day + 1), True, key=lambda days: self.exceeds_margin(serving, days))
-        return days if days <= last_day else None
-
-    def describe_shortage(self, serving: int, days: float = 0) -> str:
-        """Return a clause on replicas that exceed `max_load`."""
-        name = self.workload.name
-        if not serving:
-            return f"no replica serves the requests to {name}"
-        if serving < self.min_serving:
-            return f"{name} has fewer replicas than its `min-ready`"
-        if self.is_overloaded(serving, days):
-            return f"{name} is overloaded ({self.describe(serving, days)})"
-        return (
-            f"{name} exceeds its `max-load` of {format_load(self.max_load)} ({self.describe(serving, days)})"
-        )
-
-    def describe(self, serving: int, days: float = 0) -> str:
-        """Return the load of at least one replica as a phrase. The load must be known."""
-        replicas = f"{serving} replica{'s' if serving > 1 else ''}"
-        load = self.get_load(serving, days) or 0.0
-        is_limited_by_requests = self.limit and math.isclose(load, self.get_rate(days) / self.limit / serving)
-        if is_limited_by_requests:
-            requests = f"{self.get_rate(days):,.0f} requests per second"
-            if self.has_unequal_limits and serving > 1:
-                return f"spread evenly over {replicas}, {requests} load the smallest to {load:.0%}"
-            return f"{requests} are {load:.0%} of what {replicas} can serve"
-        needed = self._get_used_cores(serving, days)
-        verb = "would each need" if serving > 1 else "would need"
-        return f"at the peak, {replicas} {verb} {needed:.3g} of {self.cores:.3g} cores"
-
 
 def format_load(load: float) -> str:
     return f"{100 * load:.4g}%"
-
-
-def describe_margins(loads: Sequence[ChainLoad]) -> str:
-    """Return what N+1 asks of some chains, such as ``within 80% load``; empty if it covers no requests."""
-    planned = [load for load in loads if load.is_planned]
-    margins = sorted({load.max_load for load in planned if load.is_known})
-    latencies = sorted({load.max_latency_s for load in planned if load.max_latency_s})
-    parts = []
-    if len(margins) > 1:
-        parts.append("each chain's `max-load`")
-    elif margins:
-        parts.append(f"{format_load(margins[0])} load")
-    if len(latencies) > 1:
-        parts.append("each chain's `max-latency`")
-    elif latencies:
-        parts.append(f"a p99 of {humanize_duration(latencies[0])}")
-    return f"within {' and '.join(parts)}" if parts else ""
 
 
 def build_chain_load(
@@ -311,11 +243,9 @@ def build_chain_load(
         start_day=start_day,
         peak_cores=peak_cores,
         replicas=sum(member.replicas for member in members),
-        day=day,
         sizes=sizes,
         max_load=max_load,
         max_latency_s=max_latency_s,
-        min_serving=service.needed if _lacks_spare(topology, service) else 0,
     )
 
 
@@ -324,10 +254,10 @@ def _find_lowest_stated(values: Iterable[float | None]) -> float | None:
     return min((value for value in values if value), default=None)
 
 
-def _lacks_spare(topology: Topology, service: ChainService) -> bool:
-    """Return whether the loss of any replica stops a chain that meshlab deploys, unless the spec accepts that."""
+def accepts_no_spare(topology: Topology, service: ChainService) -> bool:
+    """Return whether the loss of any replica stops a chain, and the spec accepts that."""
     is_accepted = any(risk.rule == SINGLE_REPLICA_RULE for risk in topology.accepted_risks)
-    return service.main.is_designed_chain and 0 < service.replica_count <= service.needed and not is_accepted
+    return is_accepted and service.replica_count <= service.needed
 
 
 def _get_cores(topology: Topology, workload: Workload) -> float:

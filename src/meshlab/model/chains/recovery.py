@@ -1,7 +1,7 @@
 """How fast a chain replica catches up after an outage, and how long it syncs from an empty disk.
 
 This is the only derivation of these times. Simulation, exact availability, reviews, plans and orders all read it.
-The rules and their comparison with published times are in ``docs/reference/models.md``.
+The rules are in ``docs/reference/models.md``, and their comparison with published times in ``docs/accuracy.md``.
 
 A parameter is a `Distribution` with a name such as ``ethereum.resync``. It is bundled in ``parameters.csv``, or
 measured by the user. Bundled sync times are those of a "usual" node: one on mainnet, in the default mode.
@@ -16,10 +16,11 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.distribution import Distribution
+from meshlab.base.errors import InputError
+from meshlab.base.units import humanize_bandwidth, humanize_duration
 from meshlab.model.components.workload import Workload
 from meshlab.model.data_files import read_bundled_csv
-from meshlab.model.distribution import Distribution
-from meshlab.model.errors import InputError
 from meshlab.model.inputs import ParameterValues
 from meshlab.model.network.internet import get_internet_routes
 from meshlab.model.platform.chain_data import get_network
@@ -30,7 +31,6 @@ from meshlab.model.tables.clients import build_row_selector
 from meshlab.model.tables.loading import load_growth_table
 from meshlab.model.topology import Topology
 from meshlab.model.topology_cache import cache_per_topology
-from meshlab.model.units import humanize_bandwidth, humanize_duration
 
 if TYPE_CHECKING:
     import numpy as np
@@ -88,18 +88,28 @@ class ChainRecovery:
         """Whether `resync` holds only if an operator restores a snapshot."""
         return self.resync != self.unattended
 
+    def compute_restart_s(self, stop_s: float = 0.0) -> float:
+        """Return the median time from the start of a replica that was stopped for `stop_s` until it serves again.
+
+        It opens its data, and then replays the blocks that it has missed. It may never catch up.
+        """
+        start_s = self.warm_restart.quantile(0.5)
+        lag_blocks = (stop_s + start_s) * self.block_rate - self.health_limit
+        if lag_blocks <= 0:
+            return start_s
+        net_rate = self.catch_up.quantile(0.5) - self.block_rate
+        return start_s + lag_blocks / net_rate if net_rate > 0 else math.inf
+
     def describe_resync(self) -> str:
-        """Return the median time from an empty disk, such as ``about 6 h``."""
-        text = f"about {humanize_duration(self.resync.quantile(0.5))}"
+        """Return the 90 % interval of a sync from an empty disk, such as ``4 h to 24 h``."""
+        text = format_time_range(self.resync)
         if self.is_manual:
-            unattended = humanize_duration(self.unattended.quantile(0.5))
-            text += f" with a manual snapshot restore, or {unattended} without"
+            text += f" with a manual snapshot restore, or {format_time_range(self.unattended)} without"
         return f"an unknown time {self.unknown} ({text} for a mainnet node)" if self.unknown else text
 
     def describe_first_sync(self) -> str:
         """Return the 90 % interval and the method of an unattended sync, as the object of "takes"."""
-        times = dict.fromkeys(_format_roughly(self.unattended.quantile(p)) for p in (0.05, 0.95))
-        text = f"{' to '.join(times)}, {self.method}"
+        text = f"{format_time_range(self.unattended)}, {self.method}"
         return f"an unknown time {self.unknown}; a mainnet node takes {text}" if self.unknown else text
 
 
@@ -111,6 +121,11 @@ class ArchiveRestore:
     age_s: float
     download_s: float
     replay_s: float
+
+
+def format_time_range(time: SyncTime | Distribution) -> str:
+    """Return the 90 % interval of a time, such as ``4 h to 24 h``. Syncs vary too much for one figure."""
+    return " to ".join(dict.fromkeys(_format_roughly(time.quantile(p)) for p in (0.05, 0.95)))
 
 
 def _format_roughly(seconds: float) -> str:
@@ -136,13 +151,12 @@ def estimate_recovery(
     >>> from meshlab.model.spec import reference
     >>> cluster = reference()
     >>> estimate_recovery(cluster, cluster.workload("ethereum")).describe_resync()
-    'about 6 h'
+    '4 h to 24 h'
     """
     measured = topology.inputs.parameters if measured is None else measured
-    bandwidth = min(
-        (_get_bandwidth(topology, name) for name in ([machine] if machine else workload.machines)),
-        default=math.inf,
-    )
+    # A running replica can be on a machine that the spec has dropped.
+    machines = [machine] if machine else [name for name in workload.machines if name in topology]
+    bandwidth = min((_get_bandwidth(topology, name) for name in machines), default=math.inf)
     recoveries, key = _get_cache(topology), (workload, bandwidth, measured)
     if (recovery := recoveries.get(key)) is None:  # One lookup, because hashing a workload is slow.
         recovery = recoveries[key] = _derive_recovery(topology, workload, bandwidth, dict(measured))

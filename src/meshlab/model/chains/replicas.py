@@ -6,7 +6,8 @@ and machine identify it. Its "head" is its latest block.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import math
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 from ipaddress import ip_address, ip_network
@@ -17,6 +18,7 @@ from meshlab.model.chains.client_needs import get_pod_memory_mib, list_core_shar
 from meshlab.model.chains.settings import NodeConfiguration, configure_node
 from meshlab.model.components import Disk, Versions, Workload, is_specified
 from meshlab.model.components.settings import Monitoring
+from meshlab.model.components.workload import Proxy
 from meshlab.model.constraints import Container
 from meshlab.model.hardware.volume_layout import DATA_VOLUME, place_volumes
 from meshlab.model.platform.chain_data import ChainData, describe_data, find_files_folder, get_network
@@ -28,7 +30,10 @@ from meshlab.model.profiles.deployment import (
     CHAIN_NAMESPACE,
     DATA_PATH,
     EXTRA_VOLUMES_PATH,
+    MIN_CONNECTIONS,
     PRIVATE_NETWORK,
+    PROBE_FAILURE_THRESHOLD,
+    PROBE_PERIOD_S,
     ApiPort,
     ChainDeployment,
 )
@@ -37,6 +42,12 @@ from meshlab.model.topology import Topology
 NAMESPACE = CHAIN_NAMESPACE
 _MIB = 2**20
 _DEFAULT_CORES = 0.1
+_STOP_DELAY_S = 5
+"""How long a client keeps serving after its pod's deletion, so that every kube-proxy has removed it by then."""
+_PROXY_DRAIN_S = PROBE_FAILURE_THRESHOLD * PROBE_PERIOD_S + 10
+"""The further time behind a proxy: the readiness probe must close the node port, and the proxy must notice that."""
+_MAX_CONNECTIONS = 10**7
+"""It is above what any `max-in-flight` needs, and fits the clients' 32-bit settings."""
 _LOCAL_RANGES = (
     "10.0.0.0/8",
     "100.64.0.0/10",
@@ -79,6 +90,8 @@ class ChainReplica:
         The IPv4 address at which peers can reach its machine; empty if the spec has none.
     spec_folder
         The folder to which the workload's `files` are relative.
+    proxy, requests_per_second
+        Those of its Service.
     """
 
     workload: Workload
@@ -89,6 +102,8 @@ class ChainReplica:
     spec_folder: Path = Path()
     versions: Versions = Versions()
     monitoring: Monitoring | None = None
+    proxy: Proxy | None = None
+    requests_per_second: float = 0.0
 
     @property
     def role(self) -> str:
@@ -124,7 +139,19 @@ class ChainReplica:
             self.address,
             volume_options,
             serves_metrics=bool(self.monitoring),
+            max_connections=self.max_connections,
         )
+
+    @property
+    def max_connections(self) -> int:
+        """The connection limit of its client.
+
+        It allows one caller for each request per second, and twice what the proxy sends at once. It is a power of
+        ten, so that few edits of the load restart the replica.
+        """
+        in_flight = (self.proxy.max_in_flight or 0) if self.proxy else 0
+        needed = max(MIN_CONNECTIONS, self.requests_per_second, 2 * in_flight)
+        return min(int(10 ** math.ceil(math.log10(needed))), _MAX_CONNECTIONS)
 
     @property
     def arguments(self) -> Mapping[str, tuple[str, ...]]:
@@ -158,8 +185,17 @@ class ChainReplica:
 
     @property
     def grace_s(self) -> int:
-        """The termination grace period."""
-        return get_grace_s(self.workload)
+        """The termination grace period of its pod, which includes `stop_delay_s`."""
+        return get_grace_s(self.workload) + self._drain_s
+
+    @property
+    def stop_delay_s(self) -> int:
+        """How long its clients keep serving after the pod's deletion. They keep half of a short grace period."""
+        return min(_STOP_DELAY_S, math.ceil(get_grace_s(self.workload) / 2)) + self._drain_s
+
+    @property
+    def _drain_s(self) -> int:
+        return _PROXY_DRAIN_S if self.proxy else 0
 
     def get_claim(self, volume: ReplicaVolume) -> str:
         """Return the name of a volume's PersistentVolumeClaim."""
@@ -183,9 +219,20 @@ def list_replicas(
     >>> [(replica.pod, replica.machine) for replica in list_replicas(cluster, cluster.workload("tron"))]
     [('tron-0-0', 'worker-3'), ('tron-1-0', 'worker-6')]
     """
+    return tuple(iter_replicas(topology, workload, names))
+
+
+def iter_replicas(
+    topology: Topology, workload: Workload, names: Mapping[str, str] | None = None
+) -> Iterator[ChainReplica]:
+    """Yield the replicas of `list_replicas`, for a caller that needs only the first."""
     names = names or name_replicas(workload)
-    return tuple(
-        ChainReplica(
+    members = [
+        workload if name == workload.name else topology.workload(name)
+        for name in topology.platform.list_service_members(workload.name)
+    ]
+    for machine in dict.fromkeys(workload.machines):
+        yield ChainReplica(
             workload,
             name=names[machine],
             machine=machine,
@@ -194,9 +241,9 @@ def list_replicas(
             spec_folder=find_files_folder(topology.origin),
             versions=topology.versions,
             monitoring=topology.monitoring,
+            proxy=next((member.proxy for member in members if member.proxy), None),
+            requests_per_second=sum(member.requests_per_second for member in members),
         )
-        for machine in dict.fromkeys(workload.machines)
-    )
 
 
 def _find_peer_address(topology: Topology, workload: Workload, name: str) -> str:

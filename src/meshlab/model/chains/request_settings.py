@@ -13,15 +13,16 @@ from dataclasses import dataclass
 from statistics import NormalDist
 from typing import NamedTuple
 
+from meshlab.base.distribution import Distribution
+from meshlab.base.units import humanize_duration
 from meshlab.model.chains.load import ChainLoad
 from meshlab.model.components.workload import AbandonedRequests, Connections, Proxy, Queueing, Workload
-from meshlab.model.distribution import Distribution
 from meshlab.model.platform.chain_service import ChainService
 from meshlab.model.profiles.clients import get_deployment
 from meshlab.model.profiles.deployment import HEAD_REQUEST_TIMEOUT_S, PROBE_FAILURE_THRESHOLD, PROBE_PERIOD_S
+from meshlab.model.profiles.readiness import MAX_EXCUSED_PROBES
 from meshlab.model.tables.chain_clients import list_clients
 from meshlab.model.tables.loading import load_latency_table
-from meshlab.model.units import humanize_duration
 
 
 class QueuedProbe(NamedTuple):
@@ -161,18 +162,22 @@ def _build_replica_settings(service: ChainService, workload: Workload, load: Cha
 
 
 def find_queued_probe(workload: Workload) -> QueuedProbe | None:
-    """Return a workload's readiness probe if an overload can fail it. The probe of an imported chain is unknown.
+    """Return a workload's readiness probe if an overload can fail it. That of an imported chain is unknown.
+
+    A client whose new heights excuse it is removed only after minutes without an answer.
 
     Examples
     --------
-    >>> find_queued_probe(Workload(name="tron", role="tron"))
-    QueuedProbe(timeout_s=8, period_s=10, failure_threshold=3)
-    >>> find_queued_probe(Workload(name="geth", role="ethereum")) is None
-    True
+    >>> find_queued_probe(Workload(name="tron", role="tron")).failure_threshold
+    33
     """
-    if workload.is_designed_chain and get_deployment(workload).client.probes_rpc_port:
-        return QueuedProbe()
-    return None
+    if not workload.is_designed_chain:
+        return None
+    client = get_deployment(workload).client
+    if not client.probes_rpc_port:
+        return None
+    excused_probes = MAX_EXCUSED_PROBES if client.height_command else 0
+    return QueuedProbe(failure_threshold=excused_probes + PROBE_FAILURE_THRESHOLD)
 
 
 def _find_first[Value](values: Iterable[Value | None]) -> Value | None:

@@ -12,12 +12,12 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from urllib.parse import unquote, urlsplit
 
+from meshlab.base.errors import MeshlabError
+from meshlab.base.messages.sanitize import join_names
+from meshlab.base.messages.suggestions import suggest_names
 from meshlab.model.chains.extra_ports import require_ordinary_ports
 from meshlab.model.components.workload import Workload
-from meshlab.model.errors import MeshlabError
-from meshlab.model.messages.sanitize import join_names
-from meshlab.model.messages.suggestions import suggest_names
-from meshlab.model.parsing.image_names import identify_program, parse_image_version
+from meshlab.model.image_names import identify_program, parse_image_version
 from meshlab.model.platform.chain_data import get_network, read_client_storage, read_settings
 from meshlab.model.platform.chain_service import list_extra_apis
 from meshlab.model.profiles import CHAINS
@@ -28,6 +28,7 @@ from meshlab.model.profiles.deployment import (
     EXTRA_VOLUMES_PATH,
     FILES_PATH,
     MAINNET,
+    MIN_CONNECTIONS,
     ApiPort,
     ChainClient,
     ChainDeployment,
@@ -66,6 +67,8 @@ class NodeConfiguration:
         Why the node may not work, each with its remedy.
     dependencies
         The servers outside the cluster that the arguments name.
+    pruning_hazard
+        See `NodeDefaults`.
     """
 
     arguments: Mapping[str, tuple[str, ...]]
@@ -74,6 +77,7 @@ class NodeConfiguration:
     network_id: str = ""
     notes: tuple[str, ...] = ()
     dependencies: tuple[OutsideDependency, ...] = ()
+    pruning_hazard: str = ""
 
 
 def configure_node(
@@ -83,6 +87,7 @@ def configure_node(
     volume_options: Mapping[str, Options] | None = None,
     *,
     serves_metrics: bool = False,
+    max_connections: int = MIN_CONNECTIONS,
 ) -> NodeConfiguration:
     """Return the configuration of a replica. `folder` is that of the spec, and `address` the one to advertise.
 
@@ -101,6 +106,7 @@ def configure_node(
         serves_metrics=serves_metrics,
         extra_ports=tuple(entry.port for entry in workload.extra_ports),
         image=workload.image,
+        max_connections=max_connections,
     )
     files = dict(settings.files)
     _require_supported_client(workload, deployment, settings.mode)
@@ -146,6 +152,7 @@ def configure_node(
         network_id=defaults.network_id,
         notes=tuple(notes),
         dependencies=tuple(dependencies),
+        pruning_hazard=defaults.pruning_hazard,
     )
 
 
@@ -236,6 +243,10 @@ def _require_supported_client(workload: Workload, deployment: ChainDeployment, m
         titles = join_names((chain.title for chain in CHAINS.values() if chain.consensus_programs), "or")
         raise UnsupportedChainSettings(
             f"{workload.name}: only {titles} has a consensus client; remove `consensus-image`"
+        )
+    if workload.expose and workload.expose.beacon_api and not deployment.consensus_image:
+        raise UnsupportedChainSettings(
+            f"{workload.name} has no Beacon API: remove `beacon-api` from `expose`"
         )
     names = (workload.client, workload.consensus_client)
     images = (workload.image, workload.consensus_image)

@@ -20,32 +20,7 @@ from meshlab.model.components.settings import ControlPlane, Networks, Tables, Ve
 from meshlab.model.components.workload import Application, Controller, Workload
 from meshlab.model.constraints import DisruptionBudget
 
-KINDS: dict[str, type[Component]] = {
-    cls.kind: cls
-    for cls in (
-        Site,
-        Zone,
-        Uplink,
-        Host,
-        Machine,
-        Link,
-        Overlay,
-        Discovery,
-        Orchestrator,
-        Kms,
-        Registry,
-        RaftGroup,
-        Service,
-        Workload,
-        Application,
-        LoadBalancer,
-        MachineGroup,
-        Firewall,
-    )
-}
-
 __all__ = [
-    "KINDS",
     "Application",
     "AssumedValue",
     "Component",

@@ -7,8 +7,8 @@ from dataclasses import field as dataclass_field
 from functools import lru_cache
 from typing import ClassVar
 
+from meshlab.base.distribution import Distribution
 from meshlab.model.components.brief import format_component
-from meshlab.model.distribution import Distribution
 
 AssumedValue = str | bool | int | float
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.model.units import UNITS, humanize_bandwidth, humanize_duration, humanize_size
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.units import UNITS, humanize_bandwidth, humanize_duration, humanize_size
 
 _MAX_NAMES = 4
 

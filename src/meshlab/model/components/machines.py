@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import ClassVar, Literal
 
+from meshlab.base.distribution import Distribution
 from meshlab.model.components.base import Component
 from meshlab.model.constraints import Labels
-from meshlab.model.distribution import Distribution
 
 Medium = Literal["nvme", "ssd", "hdd", "gp2", "gp3", "io1", "io2", "st1", "sc1", "standard", "unknown"]
 

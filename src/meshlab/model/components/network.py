@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import ClassVar, Literal
 
+from meshlab.base.distribution import Distribution
 from meshlab.model.components.base import Component
-from meshlab.model.distribution import Distribution
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -7,6 +7,25 @@ from typing import ClassVar, Literal
 
 from meshlab.model.components.base import Component
 
+SNAPSHOT_FOLDER = "snapshots/"
+"""Below a cluster's prefix in a bucket."""
+
+
+@dataclass(frozen=True)
+class Backups:
+    """The S3 bucket to which the cluster uploads snapshots, every `every` seconds. Omni has its own for etcd."""
+
+    url: str
+    region: str
+    endpoint: str = ""
+    every: float = 3600.0
+
+    def format_folder_url(self, cluster: str) -> str:
+        """Return the HTTP URL below which a cluster's snapshots are. The bucket is in its path."""
+        domain = "amazonaws.com.cn" if self.region.startswith("cn-") else "amazonaws.com"
+        server = self.endpoint or f"https://s3.{self.region}.{domain}"
+        return f"{server}/{self.url.removeprefix('s3://')}/{cluster}/{SNAPSHOT_FOLDER}"
+
 
 @dataclass(frozen=True, kw_only=True)
 class Orchestrator(Component):
@@ -20,7 +39,7 @@ class Orchestrator(Component):
     endpoint: str = ""
     hosted: Literal["saas", "self"] = "saas"
     disk_encryption: bool = False
-    backup_every: float = 0.0
+    backup_every: float = 3600.0
     extensions: tuple[str, ...] = ()
     workers_at_once: int = 1
     monthly_cost: float = 0.0

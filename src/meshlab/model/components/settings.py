@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
+from typing import Any
 
+from meshlab.base.distribution import Distribution
+from meshlab.base.units import humanize_duration
 from meshlab.model.components.offers import Offer
 from meshlab.model.constraints import Labels
-from meshlab.model.distribution import Distribution
-from meshlab.model.units import humanize_duration
+from meshlab.model.releases import get_default_version
 
 VXLAN_OVERHEAD_BYTES = 50
 """The outer Ethernet, IPv4, UDP and VXLAN headers."""
@@ -28,28 +30,64 @@ _MIN_UNSTATED_SHARE = 0.015
 class Versions:
     """Software versions. Set `etcd` only to override the version in Talos, and `omni` only if self-hosted.
 
-    `flannel_policies` adds kube-network-policies, because flannel alone does not enforce network policies.
-    `images` has (component, image) pairs.
+    `flannel_policies` adds kube-network-policies, because flannel alone does not enforce network policies. With
+    None, flannel has it on every Talos version that offers it. `images` has (component, image) pairs.
+
+    The defaults of `talos` and `kubernetes` are for a new cluster, and a running one keeps its own. `stated_defaults`
+    has those of the two keys that a spec states although they equal the default.
     """
 
-    talos: str = "v1.13.9"
-    kubernetes: str = "v1.36.3"
+    talos: str = get_default_version("talos")
+    kubernetes: str = get_default_version("kubernetes")
     cni: str = "flannel"
     vault: str = "openbao"
     etcd: str = ""
     omni: str = ""
-    flannel_policies: bool = False
+    flannel_policies: bool | None = None
     images: Labels = ()
+    stated_defaults: tuple[str, ...] = field(default=(), compare=False, repr=False)
+
+    @property
+    def unstated(self) -> tuple[str, ...]:
+        """Those of the keys ``talos`` and ``kubernetes`` that are left to the default."""
+        defaults = (key for key in ("talos", "kubernetes") if getattr(self, key) == get_default_version(key))
+        return tuple(key for key in defaults if key not in self.stated_defaults)
+
+    def state(self, **versions: str) -> Versions:
+        """Return a copy that states the versions of ``talos`` or ``kubernetes``."""
+        defaults = {key for key, version in versions.items() if version == get_default_version(key)}
+        values: dict[str, Any] = dict(versions)
+        return replace(self, **values, stated_defaults=tuple(sorted({*self.stated_defaults, *defaults})))
+
+    def keep(self, running: Versions) -> Versions:
+        """Return a copy that states the `running` version for each key that is left to the default."""
+        return self.state(**{key: getattr(running, key) for key in self.unstated})
+
+    @property
+    def _talos_minor(self) -> tuple[int, ...]:
+        return tuple(int(part) for part in re.findall(r"\d+", self.talos)[:2])
+
+    @property
+    def can_use_flannel_policies(self) -> bool:
+        """Whether Talos can run kube-network-policies beside flannel (``kubeNetworkPoliciesEnabled``, v1.13.0)."""
+        return self.cni == "flannel" and self._talos_minor >= (1, 13)
+
+    @property
+    def uses_flannel_policies(self) -> bool:
+        """Whether flannel runs kube-network-policies, as stated or by default."""
+        if self.flannel_policies is None:
+            return self.can_use_flannel_policies
+        return self.cni == "flannel" and self.flannel_policies
 
     @property
     def enforces_network_policies(self) -> bool:
         """Whether the CNI is known to enforce Kubernetes' network policies."""
-        return self.cni in ("cilium", "calico") or (self.cni == "flannel" and self.flannel_policies)
+        return self.cni in ("cilium", "calico") or self.uses_flannel_policies
 
     @property
     def applies_pod_mtu(self) -> bool:
         """Whether Talos sets the pod MTU. It does so only for flannel, and only from version 1.14."""
-        return self.cni == "flannel" and [int(part) for part in re.findall(r"\d+", self.talos)[:2]] >= [1, 14]
+        return self.cni == "flannel" and self._talos_minor >= (1, 14)
 
     @property
     def pod_mtu_limitation(self) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import ClassVar, Literal
 
+from meshlab.base.distribution import Distribution
 from meshlab.model.components.base import Component
 from meshlab.model.constraints import (
     Container,
@@ -18,7 +19,6 @@ from meshlab.model.constraints import (
     Webhook,
     tolerates,
 )
-from meshlab.model.distribution import Distribution
 from meshlab.model.profiles import PROFILES, is_managed_role
 from meshlab.model.profiles.deployment import LOST_NODE_TAINTS
 from meshlab.model.profiles.options import OptionValue
@@ -28,8 +28,10 @@ Arguments = tuple[tuple[str, OptionValue], ...]
 Queueing = Literal["shared", "fifo"]
 AbandonedRequests = Literal["dropped", "finished"]
 Connections = Literal["new", "pooled", "long-lived"]
+Survives = Literal["machine", "site", "provider"]
 MAX_EXTRA_PORTS = 5
 """They take the last of a chain's ten node ports."""
+DEFAULT_HEALTH_CHECK_S = 2.0
 
 
 @dataclass(frozen=True)
@@ -40,6 +42,8 @@ class Exposure:
     sources: tuple[str, ...]
     node_port: int | None = None
     """The node port of the first API, which the others follow; by default, that of the chain."""
+    beacon_api: bool = False
+    """Whether the consensus client's API is exposed too."""
 
 
 @dataclass(frozen=True)
@@ -74,9 +78,15 @@ class Proxy:
     retries: int = 0
     """How often it sends a failed request to another replica."""
     health_check: float | None = None
-    """The seconds between its checks of each replica; None if it makes none."""
+    """The seconds between its checks of each replica; None for `DEFAULT_HEALTH_CHECK_S`."""
     monthly_cost: float | None = None
     """In USD; None for the price table's."""
+    outages: float | None = None
+    """How often it fails for all callers, per second; None for the parameter ``proxy.outages``."""
+
+    @property
+    def check_interval_s(self) -> float:
+        return self.health_check or DEFAULT_HEALTH_CHECK_S
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -193,6 +203,8 @@ class Workload(Component):
     """The time that one replica needs for a request when it is idle."""
     request_timeout: float | None = None
     """How long a user waits for a response."""
+    survives: Survives | None = None
+    """The largest single loss that its Service must carry; None for a machine."""
     max_load: float | None = None
     max_latency: float | None = None
     daily_low: float | None = None

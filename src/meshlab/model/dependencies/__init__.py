@@ -1,6 +1,5 @@
 """What each workload needs, and whether its pods can reach it.
 
-`services` finds the Services that the pods of a snapshot call. An import stores them in the workloads' `needs`.
 `edges` lists the dependencies of a topology with their sources; start there. `paths` decides which pods reach them, and
 `firewalls` which connections between machines are allowed.
 """

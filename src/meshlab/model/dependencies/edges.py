@@ -6,9 +6,9 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.assumptions.gaps import map_components
 from meshlab.model.components import Component, Service, Workload, is_specified
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.topology import Topology
 
 SPEC = "spec"

@@ -15,8 +15,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import cached_property
 
+from meshlab.base.errors import InputError
 from meshlab.model.components import Firewall, FirewallRule, Machine
-from meshlab.model.errors import InputError
 from meshlab.model.firewall import talos
 from meshlab.model.firewall.rules import find_firewalls, list_exposure_rules, list_sources, resolve_rules
 from meshlab.model.network.ranges import intersect_networks, is_internet
@@ -80,6 +80,10 @@ class EffectiveFirewalls:
             return True
         # Without `firewalls`, most ports are open anyway. Only a rule that names the port then counts.
         return not self.list_entries(machine) and bool(list_sources(patches.rules, *port))
+
+    def blocks_by_default(self, machine: Machine) -> bool:
+        """Return whether the Talos firewall of a machine drops what no rule allows."""
+        return talos.blocks_by_default(self._add_generated(machine, self.get_patches(machine).documents))
 
     def get_patches(self, machine: Machine) -> FirewallPatches:
         if machine.name not in self._patches:

@@ -6,12 +6,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from ipaddress import ip_network
 
-from meshlab.model.chains.replicas import list_replicas
+from meshlab.base.errors import InputError
+from meshlab.model.chains.replicas import iter_replicas
 from meshlab.model.chains.settings import UnsupportedChainSettings
 from meshlab.model.components import Firewall, FirewallRule, Machine, Site, Workload, Zone
 from meshlab.model.components.settings import ETCD_METRICS_PORT
 from meshlab.model.dependencies.firewalls import opens_port
-from meshlab.model.errors import InputError
 from meshlab.model.network.ranges import ANYWHERE, select_internet, subtract_networks
 from meshlab.model.network.reachability import API_PORT
 from meshlab.model.platform import chain_service
@@ -98,7 +98,9 @@ def list_exposure_rules(topology: Topology, workloads: Iterable[Workload]) -> li
     for workload in workloads:
         if not (exposure := workload.expose):
             continue
-        apis = _list_served_apis(topology, workload)
+        apis = chain_service.select_exposed_apis(
+            workload.role, exposure, _list_served_apis(topology, workload)
+        )
         ports = []
         if exposure.type == "NodePort":
             ports += [
@@ -125,7 +127,7 @@ def _list_possible_apis(workload: Workload) -> list[ApiPort]:
 
 def _list_served_apis(topology: Topology, workload: Workload) -> Sequence[ApiPort]:
     try:
-        return list_replicas(topology, workload)[0].endpoints
+        return next(iter_replicas(topology, workload)).endpoints
     except UnsupportedChainSettings, InputError:
         # A plan refuses these settings. A review assumes every API.
         return _list_possible_apis(workload)

@@ -73,11 +73,16 @@ def _build_rule_documents(rules: Iterable[FirewallRule]) -> list[Document]:
     return documents
 
 
+def blocks_by_default(documents: Iterable[Document]) -> bool:
+    """Return whether the default action of these validated documents is ``block``."""
+    return any(document.get("ingress") == "block" for document in _merge(documents))
+
+
 def read_allowed_traffic(documents: Iterable[Document]) -> list[FirewallRule] | None:
     """Return what a machine accepts with these validated documents, merged in order; None if it has no firewall."""
     merged = _merge(documents)
     rules = _read_merged_rules(merged)
-    if any(document.get("ingress") == "block" for document in merged):
+    if blocks_by_default(merged):
         return rules
     return list(_invert_restrictions(rules)) if rules else None
 

@@ -32,8 +32,8 @@ class InstanceType:
 
 @cache
 def _load_catalogue() -> dict[str, InstanceType]:
+    from meshlab.base.parsing.table import read_table
     from meshlab.model.data_files import data_file
-    from meshlab.model.parsing.table import read_table
 
     return {
         row["name"].lower(): InstanceType(

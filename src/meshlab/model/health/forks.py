@@ -13,8 +13,8 @@ import math
 from dataclasses import replace
 from datetime import UTC, date, datetime
 
-from meshlab.model.environment.clock import today
-from meshlab.model.errors import InputError
+from meshlab.base.environment.clock import today
+from meshlab.base.errors import InputError
 from meshlab.model.tables.fork_readiness import ForkReadiness, assess_workloads
 from meshlab.model.tables.forks import Fork
 from meshlab.model.timeline import Timeline

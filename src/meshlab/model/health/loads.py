@@ -12,10 +12,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Literal, NamedTuple
 
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.units import humanize_bandwidth, humanize_bytes
 from meshlab.model.components import Disk, Link, Machine, Site, Uplink, Workload, is_specified
 from meshlab.model.hardware.disks import find_data_disk, find_volume_disk
 from meshlab.model.hardware.volume_layout import list_data_volumes
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.network.internet import get_internet_routes
 from meshlab.model.tables.clients import RowSelector, build_row_selector
 from meshlab.model.tables.loading import (
@@ -25,7 +26,6 @@ from meshlab.model.tables.loading import (
     load_requirements_table,
 )
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_bandwidth, humanize_bytes
 
 Quantity = Literal["iops", "throughput", "network", "uplink", "backup uplink"]
 PodsByMachine = Mapping[str, Mapping[str, int]]
@@ -36,16 +36,12 @@ _GP2_BURST_IOPS = 3_000
 
 
 class Need(NamedTuple):
-    """A workload's minimum and recommended amount, and its typical traffic. Each is 0 if the tables lack it.
-
-    With `assumed_mode`, the spec gives no `mode`, and the minimum is that of this one.
-    """
+    """A workload's minimum and recommended amount, and its typical traffic. Each is 0 if the tables lack it."""
 
     name: str
     least: float
     advised: float
     traffic: float = 0.0
-    assumed_mode: str = ""
 
 
 @dataclass(frozen=True)
@@ -76,14 +72,13 @@ class Load:
 
     @property
     def minimum(self) -> float:
-        """The sum of the minimums, including those of an assumed mode."""
+        """The sum of the minimums."""
         return sum(need.least for need in self.needs)
 
     @property
     def needed(self) -> float:
-        """The amount that is certainly needed: the minimums or the typical traffic, whichever is more."""
-        minimum = sum(need.least for need in self.needs if not need.assumed_mode)
-        return round(max(minimum, sum(need.traffic for need in self.needs)), 6)
+        """The amount that is needed: the minimums or the typical traffic, whichever is more."""
+        return round(max(self.minimum, sum(need.traffic for need in self.needs)), 6)
 
     @property
     def is_short(self) -> bool:
@@ -92,8 +87,8 @@ class Load:
 
     @property
     def is_unknown(self) -> bool:
-        """Whether the answer depends on a speed or a mode that the spec does not state."""
-        return not self.is_short and max(self.needed, self.minimum) > self.low
+        """Whether the answer depends on a speed that the spec does not state."""
+        return not self.is_short and self.needed > self.low
 
     @property
     def unit(self) -> str:
@@ -219,12 +214,7 @@ class _LoadCalculator:
         least, advised, _ = selector.sum_requirements(self._requirements, quantity)
         traffic_rows = selector.select_rows(self._growth, "traffic") if quantity == "bandwidth" else ()
         traffic = sum(row.mid * UNIT_SCALE[row.unit] for _, row in traffic_rows)
-        assumed_mode = ""
-        if least and quantity in ("bandwidth", "network"):
-            assumed_mode = next(
-                (program.mode for program in selector.programs if program.is_mode_assumed), ""
-            )
-        return Need(selector.name, least, advised, traffic, assumed_mode)
+        return Need(selector.name, least, advised, traffic)
 
     def iter_disk_loads(self, machine: Machine) -> Iterator[Load]:
         """etcd writes to the system disk, and each part of a workload to the disk of its volume."""

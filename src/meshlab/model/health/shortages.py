@@ -7,9 +7,9 @@ of a site's route to the internet, and works while any of its components does.
 
 from __future__ import annotations
 
-from meshlab.model.errors import InputError
+from meshlab.base.errors import InputError
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.health.loads import Load, list_loads, list_slow_uplinks
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.network.internet import Hop, get_internet_routes
 from meshlab.model.topology import Topology
 from meshlab.model.topology_cache import cache_per_topology

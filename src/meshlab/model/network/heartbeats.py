@@ -13,8 +13,8 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import NamedTuple
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.components import Link, RaftGroup
-from meshlab.model.units import humanize_duration
 
 MIN_RTO_S = 0.2
 """The shortest retransmission timeout of Linux."""

@@ -12,11 +12,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from meshlab.base.errors import InputError
+from meshlab.base.parsing.files import read_bytes
+from meshlab.base.parsing.limits import Limits
 from meshlab.model.components.workload import Workload
 from meshlab.model.data_files import data_file
-from meshlab.model.errors import InputError
-from meshlab.model.parsing.files import read_bytes
-from meshlab.model.parsing.limits import Limits
 from meshlab.model.profiles import CHAINS, MAIN_NETWORKS
 from meshlab.model.profiles.clients import get_deployment
 from meshlab.model.profiles.deployment import (
@@ -53,6 +53,8 @@ class ChainData:
         What tells one private network from another.
     storage
         The details, by program. They are not compared, because they may differ within a Service.
+    earlier_limits
+        By subject, the lower amounts of history with which a replica wrote a part of this data.
 
     Examples
     --------
@@ -66,6 +68,7 @@ class ChainData:
     mode: str
     network_id: str = ""
     storage: Mapping[str, ClientStorage] = field(default_factory=dict, compare=False, repr=False)
+    earlier_limits: Mapping[str, float] = field(default_factory=dict, compare=False, repr=False)
 
     @property
     def network_name(self) -> str:
@@ -104,6 +107,11 @@ class ChainData:
         kinds = dict.fromkeys((*self._history, *other._history))
         return [kind for kind in kinds if self._get_amount(kind) < other._get_amount(kind)]
 
+    def find_raised_limits(self, other: ChainData) -> dict[str, float]:
+        """Return the `earlier_limits` that this data has once it gets the settings of the `other`."""
+        kinds = self.list_missing_history(other)
+        return {kind.subject: self._get_amount(kind) for kind in kinds if not kind.is_index}
+
     def select(self, program: str) -> ChainData:
         """Return this data with the details of only one program."""
         return replace(self, storage={name: item for name, item in self.storage.items() if name == program})
@@ -113,7 +121,8 @@ class ChainData:
         return {kind: amount for storage in self.storage.values() for kind, amount in storage.history.items()}
 
     def _get_amount(self, kind: History) -> float:
-        return self._history.get(kind, ALL if self.mode in kind.complete_in else kind.usual)
+        amount = self._history.get(kind, ALL if self.mode in kind.complete_in else kind.usual)
+        return min(amount, self.earlier_limits.get(kind.subject, ALL))
 
     def can_become(self, other: ChainData, client: ChainClient | None = None) -> bool:
         """Return whether a restart of the `client` turns this data into the `other`, without a resync."""

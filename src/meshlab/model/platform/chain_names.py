@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Collection, Mapping
+from dataclasses import replace
 
 from meshlab.model.components.workload import Workload
 
@@ -44,6 +45,24 @@ def name_replicas(
         names[machine] = name
         used.add(name)
     return names
+
+
+def keep_replica_names(before: Workload, after: Workload) -> Workload:
+    """Return an edited chain, with `replica-names` if its remaining replicas would otherwise be renumbered.
+
+    An export to an empty folder has only the spec to name them by. A new replica must not take the name of one that
+    leaves either, because both run until the new one has synced.
+    """
+    old_names = name_replicas(before)
+    kept_names = {machine: name for machine, name in old_names.items() if machine in after.machines}
+    if after.replica_names or not kept_names:
+        return after
+    affected = {
+        machine: name
+        for machine, name in name_replicas(after).items()
+        if machine in kept_names or name in old_names.values()
+    }
+    return after if affected == kept_names else replace(after, replica_names=tuple(kept_names.items()))
 
 
 def _name_after_machine(workload: Workload, machine: str, used: Collection[str]) -> str:

@@ -206,6 +206,16 @@ def list_apis(role: str, extra_ports: Iterable[ExtraPort] = ()) -> list[ApiPort]
     return [ApiPort("rpc", deployment.port, "http"), *others, *list_extra_apis(extra_ports)]
 
 
+def select_exposed_apis(role: str, exposure: Exposure, apis: Iterable[ApiPort]) -> list[ApiPort]:
+    """Return those of a chain's APIs that outside clients may use.
+
+    A consensus client's is among them only on request, because Lighthouse serves maintenance calls on that port.
+    """
+    clients = CHAINS[role].deployment.containers
+    consensus_apis = [api for client in clients if client.is_consensus for api in client.api_ports]
+    return [api for api in apis if exposure.beacon_api or api not in consensus_apis]
+
+
 def list_extra_apis(extra_ports: Iterable[ExtraPort]) -> list[ApiPort]:
     return [ApiPort(entry.name, entry.port, "tcp") for entry in extra_ports]
 

@@ -7,7 +7,7 @@ software that meshlab analyses but does not deploy.
 
 from __future__ import annotations
 
-from meshlab.model.profiles.interface import MAIN_NETWORKS, ChainProfile, Profile
+from meshlab.model.profiles.interface import MAIN_NETWORKS, Profile
 from meshlab.model.profiles.table import (
     CHAIN_BY_PROGRAM,
     CHAINS,
@@ -21,7 +21,6 @@ __all__ = [
     "CHAIN_BY_PROGRAM",
     "MAIN_NETWORKS",
     "PROFILES",
-    "ChainProfile",
     "Profile",
     "import_chain_modules",
     "is_managed_role",

@@ -6,8 +6,8 @@ import math
 import re
 from functools import cache, partial
 
-from meshlab.model.environment.plugins import PLUGIN_ERRORS, Plugin, load_plugins, require_type
-from meshlab.model.errors import MeshlabError
+from meshlab.base.environment.plugins import PLUGIN_ERRORS, Plugin, load_plugins, require_type
+from meshlab.base.errors import MeshlabError
 from meshlab.model.profiles.deployment import DATA_PATH, ChainClient, NodeDefaults, NodeSettings
 from meshlab.model.profiles.table import CHAINS
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import cache, lru_cache
 from typing import Protocol
 
-from meshlab.model.parsing.image_names import identify_program
+from meshlab.model.image_names import identify_program
 from meshlab.model.profiles.client_plugins import load_plugin_clients
 from meshlab.model.profiles.deployment import ChainClient, ChainDeployment
 from meshlab.model.profiles.snapshots import SnapshotSource

@@ -45,17 +45,10 @@ PROBE_PERIOD_S = 10
 """The time between readiness probes, and the kubelet's timeout for each."""
 PROBE_FAILURE_THRESHOLD = 3
 HEAD_REQUEST_TIMEOUT_S = 8
-"""How long a `head_command` waits for the RPC port."""
+"""How long a request of the probe waits for an answer."""
+MIN_CONNECTIONS = 10_000
+"""The lowest connection limit that a client gets. java-tron's own is 50, and Reth's 500."""
 _SINGLE_DASH_ASSIGNMENT = re.compile(r"-[A-Za-z][\w.-]*=")
-_HEAD_CHECK = """ | {{
-  read -r height age
-  case "$height:${{age#-}}" in
-    *: | *:*[!0-9]*) echo "the client did not answer with a block"; exit 1 ;;
-    0:*) echo "the head is the genesis block"; exit 1 ;;
-  esac
-  echo "the head is $age s old (block $height); the limit is {limit} s"
-  [ "$age" -lt {limit} ]
-}}"""
 
 
 class NodeSettings(NamedTuple):
@@ -75,6 +68,8 @@ class NodeSettings(NamedTuple):
         The numbers of the workload's `extra-ports`.
     image
         The workload's `image`.
+    max_connections
+        How many connections a client must accept on its RPC port, if it has a limit.
     """
 
     network: str
@@ -88,6 +83,7 @@ class NodeSettings(NamedTuple):
     consensus_version: tuple[int, ...] = ()
     extra_ports: tuple[int, ...] = ()
     image: str = ""
+    max_connections: int = MIN_CONNECTIONS
 
 
 class NodeDefaults(NamedTuple):
@@ -104,12 +100,16 @@ class NodeDefaults(NamedTuple):
         What tells one private network from another, such as its chain ID. Data cannot follow a change of it.
     notes
         What the node still lacks to follow its network. A plan and an export show them.
+    pruning_hazard
+        Why a stop before its first pruning has ended would corrupt its data, with the remedy. A plan then refuses to
+        start it empty on a private network or on an archive node's data, and to stop it before it has pruned.
     """
 
     options: Mapping[str, Options] = {}
     files: Mapping[str, str] = {}
     network_id: str = ""
     notes: tuple[str, ...] = ()
+    pruning_hazard: str = ""
 
 
 class ApiPort(NamedTuple):
@@ -168,12 +168,15 @@ class ChainClient(NamedTuple):
     head_command
         A shell pipeline that prints the height of the client's head and its age in whole seconds, on one line.
         The readiness probe is built from it.
+    height_command
+        A shell pipeline that prints one line with the height of its head, without waiting behind the users' calls.
+        It keeps a replica Ready that is too busy to answer `head_command`; see `readiness`.
     peer_ports
         The protocol and number of each peer-to-peer port. These are also host ports.
     image
         The default image of a consensus client. Empty for the container that runs the workload's `image`.
     pre_stop_command
-        The preStop command.
+        The command that stops a client which ignores SIGTERM. Its image needs ``sh`` and ``sleep``.
     io_uring
         Whether it needs io_uring, which the runtime's default seccomp profile denies.
     service_links
@@ -281,6 +284,7 @@ class ChainClient(NamedTuple):
     probes_rpc_port: bool = True
     repository: str = ""
     has_measured_queueing: bool = False
+    height_command: str = ""
 
     @property
     def is_consensus(self) -> bool:
@@ -436,19 +440,15 @@ class ChainDeployment(NamedTuple):
         ]
         options: dict[str, Options] = {}
         files: dict[str, str] = {}
-        network_id = ""
+        network_id = hazard = ""
         notes: tuple[str, ...] = ()
         for part in parts:
             options.update(part.options)
             files.update(part.files)
             network_id = network_id or part.network_id
             notes += part.notes
-        return NodeDefaults(options, files, network_id, notes)
-
-
-def build_readiness_script(head_command: str, max_head_age_s: int) -> str:
-    """Return a POSIX shell script that succeeds while the head is recent. Its output appears in the pod's Events."""
-    return head_command + _HEAD_CHECK.format(limit=max_head_age_s)
+            hazard = hazard or part.pruning_hazard
+        return NodeDefaults(options, files, network_id, notes, hazard)
 
 
 def reserve_options(options_by_reason: Mapping[str, str]) -> dict[str, str]:

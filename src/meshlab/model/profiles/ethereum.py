@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from meshlab.model.environment.package_data import list_chain_metrics
+from meshlab.base.environment.package_data import list_chain_metrics
 from meshlab.model.profiles import ethereum_options
 from meshlab.model.profiles.deployment import PRIVATE_NETWORK, ChainDeployment, ChainSecret
 from meshlab.model.profiles.geth import GETH

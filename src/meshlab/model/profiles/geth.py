@@ -9,8 +9,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-from meshlab.model.parsing.coercion import dig
-from meshlab.model.parsing.image_names import identify_program
+from meshlab.base.parsing.coercion import dig
+from meshlab.model.image_names import identify_program
 from meshlab.model.profiles import ethereum_options as shared
 from meshlab.model.profiles.deployment import (
     FILES_PATH,
@@ -79,6 +79,22 @@ _RESERVED_OPTIONS = reserve_options(
         shared.FOR_API: "--http --http.addr --http.port --http.rpcprefix --ws.addr --ws.port",
         shared.FOR_PEERS: "--port --discovery.port",
     }
+)
+HEAD_SCRIPT = (
+    'var head = eth.getBlock("latest"), age = Math.floor(Date.now() / 1000 - head.timestamp);'
+    " var isIndexing = head.number > 0 && eth.syncing.txIndexRemainingBlocks > 0;"
+    ' console.log(head.number, isIndexing ? "indexing" : age)'
+)
+"""What the readiness probe runs in geth's console.
+
+eth.syncing cannot replace the head's age, because it is also false if no consensus client has ever connected.
+Until its index is complete, geth answers the lookup of a transaction with an error.
+"""
+_METRICS = MetricsEndpoint(
+    program="geth",
+    port=6060,
+    path="/debug/metrics/prometheus",
+    options={"--metrics": True, "--metrics.addr": "0.0.0.0", "--metrics.port": "6060"},
 )
 _DEBUG_REASON = (
     "geth serves tracing only together with debug_setHead and calls that write files, and the Service has no"
@@ -257,25 +273,24 @@ GETH = ChainClient(
         *repeat_option("--http.addr", "0.0.0.0"),
         *repeat_option("--http.api", DEFAULT_NAMESPACES),
         "--http.vhosts=*",
+        # For `height_command`. With `monitoring`, it listens on all addresses.
+        "--metrics",
+        *repeat_option("--metrics.addr", "127.0.0.1"),
+        *repeat_option("--metrics.port", str(_METRICS.port)),
     ),
     port=shared.RPC_PORT,
     startup_path="/",
-    # eth.syncing is also false if no consensus client has ever connected. Without --datadir, the console creates a
-    # folder in the home directory, which only root has.
-    head_command='geth attach --exec \'var head = eth.getBlock("latest");'
-    " console.log(head.number, Math.floor(Date.now() / 1000 - head.timestamp))' --datadir /data/geth",
+    # Without --datadir, the console creates a folder in the home directory, which only root has.
+    head_command=f"geth attach --exec '{HEAD_SCRIPT}' --datadir {_DATA_PATH}",
+    # The console makes several calls, and each waits for the CPU. This is one request.
+    height_command=f"wget -q -O - http://127.0.0.1:{_METRICS.port}{_METRICS.path} | grep '^chain_head_block '",
     probes_rpc_port=False,
     has_measured_queueing=True,
     peer_ports=(("TCP", 30303), ("UDP", 30303)),
     reserved_options=_RESERVED_OPTIONS,
     comma_separated_options=_LIST_OPTIONS,
     api_ports=(shared.WEBSOCKET_API,),
-    metrics=MetricsEndpoint(
-        program="geth",
-        port=6060,
-        path="/debug/metrics/prometheus",
-        options={"--metrics": True, "--metrics.addr": "0.0.0.0", "--metrics.port": "6060"},
-    ),
+    metrics=_METRICS,
     program="geth",
     outside_options={"--bootnodes": "finding peers"},
     images=("client-go", "geth"),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import InitVar, dataclass
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, NamedTuple
 
@@ -93,8 +93,6 @@ class ChainProfile(Profile):
         malformed reply. `meshlab.live.chains` calls them, and sends identical calls only once.
     inbound_peers
         How `status` learns whether peers can connect to a replica; None if no API for applications says so.
-    health_call, parse_health, height_call
-        Accepted for profiles written for earlier releases, and ignored.
     programs, consensus_programs
         The names of its clients, and of separate consensus clients, in log records and file names.
     common_format_programs
@@ -126,9 +124,6 @@ class ChainProfile(Profile):
     fetch_height: Callable[[RpcCall], int] | None = None
     fetch_peers: Callable[[RpcCall], int] | None = None
     inbound_peers: InboundPeerQuery | None = None
-    health_call: InitVar[object] = None
-    parse_health: InitVar[object] = None
-    height_call: InitVar[object] = None
 
     programs: tuple[str, ...]
     consensus_programs: tuple[str, ...] = ()

@@ -1,4 +1,4 @@
-"""Lighthouse, Ethereum's default consensus client. The options follow version 8 (book/src/help_bn.md)."""
+"""Lighthouse, Ethereum's default consensus client. The options follow version 9 (book/src/help_bn.md)."""
 
 from __future__ import annotations
 
@@ -26,11 +26,14 @@ from meshlab.model.profiles.storage import (
     parse_amount,
     resolve_folder,
 )
+from meshlab.model.releases import get_latest_release
 
-CONSENSUS_IMAGE = "sigp/lighthouse:v8.3.3"
-"""The default of `consensus-image`. Changing it would restart the Ethereum nodes of existing clusters."""
+CONSENSUS_IMAGE = f"sigp/lighthouse:v{get_latest_release('ethereum', 'lighthouse')}"
+"""The default of `consensus-image`. A new release in the table upgrades the replicas that are left to it."""
 _DATA_PATH = "/data/lighthouse"
 _DEPOSIT_BLOCK_FILE = "deposit_contract_block.txt"
+_BOOT_FILE = "bootstrap_nodes.yaml"
+"""Since 7.1, Lighthouse ignores the earlier name, boot_enr.yaml."""
 _FROM_GENESIS = "--allow-insecure-genesis-sync"
 _BEACON_STATES = History("historic beacon states", 0)
 _RESERVED_OPTIONS = reserve_options(
@@ -82,9 +85,12 @@ def _select_first_state(network: str, lighthouse: Options) -> Options:
 def _list_missing_inputs(settings: NodeSettings, lighthouse: Options) -> Iterator[str]:
     if files := [name for name in ("config.yaml", "genesis.ssz") if name not in settings.files]:
         yield f"Lighthouse cannot follow a private network until `files` has its {' and '.join(files)}"
-    has_boot_file = settings.files.keys() & {"bootstrap_nodes.yaml", "boot_enr.yaml"}
+    has_boot_file = _BOOT_FILE in settings.files
     if not (lighthouse.get("--boot-nodes") or lighthouse.get("--libp2p-addresses") or has_boot_file):
-        yield "Lighthouse knows no peer of the private network: set --boot-nodes in `consensus-args`"
+        yield (
+            "Lighthouse knows no peer of the private network: set --boot-nodes in `consensus-args`,"
+            f" or add {_BOOT_FILE} to `files`"
+        )
 
 
 def _read_storage(options: Options, files: Mapping[str, bytes]) -> ClientStorage:

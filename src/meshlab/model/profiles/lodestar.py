@@ -1,4 +1,4 @@
-"""Lodestar, a consensus client of Ethereum. The options follow version 1.44.0 (packages/cli/src/options)."""
+"""Lodestar, a consensus client of Ethereum. The options follow version 2.2.0 (packages/cli/src/options)."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from meshlab.model.profiles.deployment import (
 )
 from meshlab.model.profiles.options import Options, list_values
 from meshlab.model.profiles.storage import ALL, ClientStorage, get_value, parse_amount
+from meshlab.model.releases import get_latest_release
 
 _DATA_PATH = "/data/lodestar"
 _CONFIG, _GENESIS_STATE = "config.yaml", "genesis.ssz"
@@ -139,7 +140,7 @@ LODESTAR = ChainClient(
     shared.BEACON_API.port,
     "/eth/v1/node/version",
     peer_ports=(("TCP", 9000), ("UDP", 9000), ("UDP", 9001)),
-    image="chainsafe/lodestar:v1.51.0",
+    image=f"chainsafe/lodestar:v{get_latest_release('ethereum', 'lodestar')}",
     reserved_options=_RESERVED_OPTIONS,
     api_ports=(shared.BEACON_API,),
     metrics=MetricsEndpoint(

@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from meshlab.model.parsing.coercion import dig
+from meshlab.base.parsing.coercion import dig
 from meshlab.model.profiles import ethereum_options as shared
 from meshlab.model.profiles.deployment import (
     FILES_PATH,
@@ -85,6 +85,16 @@ _HEAD_SCRIPT = "; ".join(
         "echo $height $age",
     )
 )
+_METRICS_PORT = 6061
+_HEIGHT_SCRIPT = "; ".join(
+    (
+        f"exec 3<>/dev/tcp/127.0.0.1/{_METRICS_PORT} || exit",
+        r'printf "GET /metrics HTTP/1.0\r\n\r\n" >&3',
+        'grep "^reth_blockchain_tree_canonical_chain_height " <&3',
+    )
+)
+_FIRST_SAFE_TO_STOP = (2, 12)
+"""The first release that starts without a prune checkpoint for the senders (static_file/manager.rs)."""
 
 
 def _configure(settings: NodeSettings) -> NodeDefaults:
@@ -95,6 +105,7 @@ def _configure(settings: NodeSettings) -> NodeDefaults:
     address = shared.get_peer_address(settings)
     # Without a known public address, Reth asks public web services for it.
     defaults: dict[str, OptionValue] = {"--nat": f"extip:{address}" if address else "publicip"}
+    defaults["--rpc.max-connections"] = str(settings.max_connections)
     defaults |= _PRUNING_BY_MODE[settings.mode]
     if reth.get("--ws") is not False:
         defaults |= {
@@ -117,7 +128,23 @@ def _configure(settings: NodeSettings) -> NodeDefaults:
             f"Reth exits in the mode {settings.mode}, because it cannot save its pruning to the --config file:"
             f" remove --config, or copy the [prune] tables from {_DATA_PATH}/reth.toml of a replica without it",
         )
-    return NodeDefaults({EXECUTION: {**network, **defaults}}, notes=notes)
+    return NodeDefaults(
+        {EXECUTION: {**network, **defaults}}, notes=notes, pruning_hazard=_describe_early_stop(settings)
+    )
+
+
+def _describe_early_stop(settings: NodeSettings) -> str:
+    """Say that Reth may never start again if it stops before its first pruning has ended; empty if it will.
+
+    No guard could prevent every such stop, and Reth's own shutdown can begin that pruning.
+    """
+    if not _PRUNING_BY_MODE[settings.mode] or settings.version >= _FIRST_SAFE_TO_STOP:
+        return ""
+    first = ".".join(map(str, _FIRST_SAFE_TO_STOP))
+    return (
+        f"a Reth before {first} may never start again if it stops before its first pruning has ended. Set `image` to"
+        f" one whose tag is v{first}.0 or later, or set `mode: archive`"
+    )
 
 
 def _rewrites_mounted_config(settings: NodeSettings, reth: Options) -> bool:
@@ -205,10 +232,13 @@ RETH = ChainClient(
         *repeat_option("--color", "never"),
         # It logs to its output anyway, and its user has no home directory for log files.
         *repeat_option("--log.file.max-files", "0"),
+        # For `height_command`. With `monitoring`, it listens on all addresses.
+        *repeat_option("--metrics", f"127.0.0.1:{_METRICS_PORT}"),
     ),
     shared.RPC_PORT,
     "",  # Its RPC server answers no GET request.
     f"bash -c '{_HEAD_SCRIPT}' '{_HEAD_REQUEST}'",
+    height_command=f"bash -c '{_HEIGHT_SCRIPT}'",
     peer_ports=(("TCP", 30303), ("UDP", 30303), ("UDP", 9200)),
     reserved_options=_RESERVED_OPTIONS,
     comma_separated_options=(
@@ -221,7 +251,7 @@ RETH = ChainClient(
         "--netrestrict",
     ),
     api_ports=(shared.WEBSOCKET_API,),
-    metrics=MetricsEndpoint("reth", 6061, options={"--metrics": "0.0.0.0:6061"}),
+    metrics=MetricsEndpoint("reth", _METRICS_PORT, options={"--metrics": f"0.0.0.0:{_METRICS_PORT}"}),
     program="reth",
     images=("reth",),
     repository="ghcr.io/paradigmxyz/reth",

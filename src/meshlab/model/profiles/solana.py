@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from meshlab.model.environment.package_data import list_chain_metrics, read_chain_constant
+from meshlab.base.environment.package_data import list_chain_metrics, read_chain_constant
 from meshlab.model.profiles.deployment import (
     HEAD_REQUEST_TIMEOUT_S,
     MAINNET,
@@ -44,6 +44,8 @@ _CLOCK_REQUEST = {
     "method": "getAccountInfo",
     "params": [_CLOCK_SYSVAR, _CLOCK_OPTIONS],
 }
+_SLOT_REQUEST = {"jsonrpc": "2.0", "id": 1, "method": "getSlot", "params": [{"commitment": "confirmed"}]}
+"""Agave answers it at once. Calls that read accounts share a small pool of threads (4.5.2, rpc/src/rpc.rs)."""
 
 
 class _Network(NamedTuple):
@@ -226,6 +228,13 @@ def _count_kept_shreds(options: Options) -> float:
     return ALL
 
 
+def _format_call(request: Mapping[str, object]) -> str:
+    return (
+        f"curl -sf -m {HEAD_REQUEST_TIMEOUT_S} -H 'Content-Type: application/json'"
+        f" -d '{json.dumps(request)}' http://$POD_IP:8899"
+    )
+
+
 # github.com/anza-xyz/agave docs/src/operations/setup-an-rpc-node.md
 _AGAVE = ChainClient(
     "solana",
@@ -246,9 +255,9 @@ _AGAVE = ChainClient(
     8899,
     "/health",
     # /health compares with what peers report, so an isolated node is "ok". Use its latest block's clock instead.
-    f"curl -sf -m {HEAD_REQUEST_TIMEOUT_S} -H 'Content-Type: application/json'"
-    f" -d '{json.dumps(_CLOCK_REQUEST)}' http://$POD_IP:8899"
-    r""" | jq -r '.result.value.data.parsed.info | select(.) | "\(.slot) \(now - .unixTimestamp | floor)"'""",
+    _format_call(_CLOCK_REQUEST)
+    + r""" | jq -r '.result.value.data.parsed.info | select(.) | "\(.slot) \(now - .unixTimestamp | floor)"'""",
+    height_command=_format_call(_SLOT_REQUEST) + " | jq -r '.result | select(.)'",
     command=("sh", "-c", _START_SCRIPT, "agave-validator"),
     pre_stop_command=("agave-validator", "--ledger", "/data", "exit", "--force"),
     io_uring=True,

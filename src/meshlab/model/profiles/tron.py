@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from meshlab.model.environment.package_data import list_chain_metrics
-from meshlab.model.parsing.hocon import get_setting
+from meshlab.base.environment.package_data import list_chain_metrics
+from meshlab.base.parsing.hocon import get_setting
 from meshlab.model.profiles import tron_config
 from meshlab.model.profiles.deployment import (
     FILES_PATH,
@@ -78,7 +78,7 @@ def _configure(settings: NodeSettings) -> NodeDefaults:
         {"tron": {"-c": f"{FILES_PATH}/{name}"}},
         {name: config, _LOG_CONFIG_FILE: _LOG_CONFIG},
         network_id,
-        tuple(tron_config.describe_unreachable_apis(settings)),
+        (*tron_config.describe_unreachable_apis(settings), *tron_config.describe_low_limit(settings)),
     )
 
 
@@ -133,6 +133,10 @@ _JAVA_TRON = ChainClient(
     f"curl -sf -m {HEAD_REQUEST_TIMEOUT_S} http://127.0.0.1:8090/wallet/getnowblock"
     " | jq -r '.block_header.raw_data | select(.)"
     r""" | "\(.number // 0) \(now - (.timestamp // 0) / 1000 | floor)"'""",
+    # The metrics have a server of their own.
+    height_command=f"curl -sf -m {HEAD_REQUEST_TIMEOUT_S}"
+    f" 'http://127.0.0.1:{tron_config.METRICS_PORT}/metrics?name%5B%5D=tron:header_height'"
+    " | grep '^tron:header_height '",
     command=("/java-tron/bin/FullNode",),
     working_directory="/data",
     peer_ports=(("TCP", tron_config.PEER_PORT), ("UDP", tron_config.PEER_PORT)),

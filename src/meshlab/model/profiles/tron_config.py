@@ -14,7 +14,7 @@ from copy import deepcopy
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from meshlab.model.parsing.hocon import get_setting, merge_settings, parse_hocon
+from meshlab.base.parsing.hocon import get_setting, merge_settings, parse_hocon
 from meshlab.model.profiles.deployment import MAINNET, PRIVATE_NETWORK, NodeSettings
 
 HTTP_PORT = 8090
@@ -27,6 +27,8 @@ _SUFFIX = ".conf"
 _MAX_BYTES = 2 * 2**20
 _ID_KEY = "node.p2p.version"
 _PEER_KEYS = ("node.active", "seed.node.ip.list")
+_CONNECTIONS_KEY = "node.maxHttpConnectNumber"
+_METRICS_KEY = "node.metrics.prometheus.enable"
 _SERVICE_REASON = "the Service and the probes use this API"
 _FIXED_SETTINGS = {
     "storage.db.directory": (DATABASE_FOLDER, "existing data and archives are in that folder"),
@@ -39,7 +41,7 @@ _FIXED_SETTINGS = {
     "node.rpc.port": (GRPC_PORT, _SERVICE_REASON),
 }
 _METRICS_SETTINGS = {
-    "node.metrics.prometheus.enable": (True, "`monitoring` sets it"),
+    _METRICS_KEY: (True, "`monitoring` sets it"),
     "node.metrics.prometheus.port": (METRICS_PORT, "`monitoring` sets it"),
 }
 _OPTIONAL_APIS = (
@@ -132,6 +134,7 @@ def build_config(settings: NodeSettings) -> tuple[str, str]:
         defaults = {_ID_KEY: network.p2p_version, **network.settings}
     # Applications read contracts, such as token balances, with these calls.
     defaults["vm.supportConstant"] = True
+    defaults[_CONNECTIONS_KEY] = settings.max_connections
     if settings.mode == "lite":
         # Otherwise it refuses to look up even the blocks and transactions that it has.
         defaults["node.openHistoryQueryWhenLiteFN"] = True
@@ -140,6 +143,9 @@ def build_config(settings: NodeSettings) -> tuple[str, str]:
     lines += (f"{key} = {json.dumps(value)}" for key, value in defaults.items())
     lines += (f"include required({json.dumps(name)})" for name in parsed)
     lines += (f"{key} = {json.dumps(value)}" for key, (value, _) in fixed.items())
+    if _METRICS_KEY not in fixed:
+        # The readiness probe reads the height there. A copy of the vendor's file would turn it off.
+        lines.append(f"{_METRICS_KEY} = true")
     return "\n".join(lines) + "\n", network_id
 
 
@@ -152,6 +158,16 @@ def describe_unreachable_apis(settings: NodeSettings) -> Iterator[str]:
         is_enabled = all(get_setting(stated, key) in _TRUE for key in switches)
         if is_enabled and port not in listed_ports:
             yield f"applications cannot reach the API of {switches[0]}: add port {port} to `extra-ports`"
+
+
+def describe_low_limit(settings: NodeSettings) -> Iterator[str]:
+    """Describe a lower connection limit in the user's files, as a copy of the vendor's file has. 0 means none."""
+    stated = str(get_setting(_merge_files(_select_files(settings)), _CONNECTIONS_KEY))
+    if re.fullmatch(r"[0-9]{1,10}", stated) and 0 < int(stated) < settings.max_connections:
+        yield (
+            f"java-tron accepts only {stated} connections: remove {_CONNECTIONS_KEY} from your file, to allow"
+            f" {settings.max_connections:,}"
+        )
 
 
 def read_included_settings(files: Mapping[str, bytes], path: str) -> Mapping[str, Any]:

@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 from meshlab.model.scheduling.nodes import allocatable
-from meshlab.model.scheduling.placement import Move, Pending, Placement, place
-from meshlab.model.scheduling.redundancy import Loss, iter_losses, n_plus_one, survives
+from meshlab.model.scheduling.placement import Pending, Placement, place
+from meshlab.model.scheduling.redundancy import Loss, iter_losses
 
 __all__ = [
     "Loss",
-    "Move",
     "Pending",
     "Placement",
     "allocatable",
     "iter_losses",
-    "n_plus_one",
     "place",
-    "survives",
 ]

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from meshlab.base.errors import MeshlabError
 from meshlab.model.assumptions.scope import NODE_STATES, NODES, WORKLOADS, compute_scope
 from meshlab.model.components import Machine, Workload, is_specified
 from meshlab.model.constraints import (
@@ -29,7 +30,6 @@ from meshlab.model.constraints import (
     parse_selector,
     tolerates,
 )
-from meshlab.model.errors import MeshlabError
 from meshlab.model.scheduling.nodes import (
     CONTROL_PLANE,
     allocatable,
@@ -43,6 +43,8 @@ Array = NDArray[Any]
 Scale = float | Mapping[tuple[str, str], float]
 """A factor for all CPU and memory requests, or factors by (workload, resource)."""
 
+UNBOUND = -1
+"""In place of the index of a node: none."""
 ARCHITECTURE = "kubernetes.io/arch"
 IMPORT_GAP_DESCRIPTIONS = {
     NODES: "nodes that the import could not read",
@@ -54,8 +56,6 @@ _PREFERENCE_WEIGHT = 2.0
 """The weight of a preferred affinity, anti-affinity or spread rule."""
 _CPU, _MEMORY = 0, 1
 """Indices into `CompiledCluster.resources`."""
-_MIN_NODES_FOR_SPARSE_SUM = 200
-"""Few nodes have a pod of any one group, but selecting them takes longer than a sum over a small cluster."""
 _PLACEMENT_KEYS = ("cores", "memory", "replicas", "volume", "affinity")
 _DAEMON_TOLERATIONS = tuple(
     f"node.kubernetes.io/{name}"
@@ -82,17 +82,20 @@ class Domains(NamedTuple):
     size: int
     per_node: bool
 
-    def sum_by_domain(self, counts: Array) -> Array:
-        """Return, for each node, the sum of `counts` over its domain."""
-        if self.per_node:
-            return counts
-        ids = self.ids
-        if len(ids) >= _MIN_NODES_FOR_SPARSE_SUM:
-            [nodes] = counts.astype(bool).nonzero()
-            ids, counts = ids[nodes], counts[nodes]
-        sums: Array = np.bincount(ids, counts, self.size + 1)
-        sums[0] = 0
-        return sums[self.ids]
+    def count_pods(self, pod_nodes: Array | Sequence[int]) -> Array:
+        """Return the number of pods by domain, given the node of each. Domain 0 counts none."""
+        counts = np.bincount(self.ids.take(pod_nodes), minlength=self.size + 1)
+        counts[0] = 0
+        return counts
+
+    def by_node(self, values: Array) -> Array:
+        """Return, for each node, the value of its domain."""
+        return values[1:] if self.per_node else values.take(self.ids)
+
+    def list_with(self, nodes: Array) -> Array:
+        """Return the domains that have a node of a mask."""
+        [domains] = np.bincount(self.ids[nodes]).nonzero()
+        return domains
 
 
 class SpreadConstraint(NamedTuple):
@@ -104,6 +107,7 @@ class SpreadConstraint(NamedTuple):
     group: int
     domains: Domains
     counted_nodes: Array
+    counted_domains: Array
     slack: int
     min_domains: int
     skips_lost_nodes: bool
@@ -117,7 +121,7 @@ class PodTemplate:
     pod, and `avoided_nodes` have an untolerated PreferNoSchedule taint. `tier` is the rank of the pod's
     priority in the cluster, 0 being the lowest. A group is a set of workloads whose pods are counted together
     for affinity and spread rules. `mobility` is how far the pod's volumes let it move: to ``any`` node, within the
-    ``zone``, or ``none``. `stated_machines` has the machine that the spec gives each pod, if any.
+    ``zone``, or ``none``. `request` is that of the spec, by resource; the scheduler reads `CompiledCluster.requests`.
     """
 
     workload: Workload
@@ -137,10 +141,9 @@ class PodTemplate:
     """Soft rules as (group, domains, weight). A positive weight repels the pod and a negative one attracts it."""
 
     def __post_init__(self) -> None:
-        self.eligible_node_count = int(np.count_nonzero(self.selected_nodes & self.tolerated_nodes))
-        self._set_request(self.request)
+        self.eligible_nodes = self.selected_nodes & self.tolerated_nodes
+        self.eligible_node_count = int(np.count_nonzero(self.eligible_nodes))
         self.evictable = self.workload.evictable
-        self.stated_machines = self.workload.bound
         self.local_storage = self.workload.local_storage()
         # Where a new pod may run, given the volumes that it shares with the running ones.
         shared_types = {claim.type for claim in self.workload.extra_volumes if claim.shared}
@@ -150,29 +153,6 @@ class PodTemplate:
             self.shared_mobility = "zone"
         else:
             self.shared_mobility = "any"
-
-    def _set_request(self, request: Array) -> None:
-        """Set the request, its nonzero `amounts` with their resource index, and the `queue_key`.
-
-        DaemonSets are scheduled first, and then pods by priority, constraints and size.
-        """
-        amounts = request.tolist()
-        self.request = request
-        self.amounts = [(r, amount) for r, amount in enumerate(amounts) if amount]
-        self.queue_key = (
-            self.workload.controller != "daemonset",
-            -self.tier,
-            self.eligible_node_count,
-            -amounts[_MEMORY],
-            -amounts[_CPU],
-        )
-
-    def with_request(self, request: Array) -> PodTemplate:
-        """Return a copy with another request."""
-        other = object.__new__(PodTemplate)  # several times quicker than `copy.copy`
-        other.__dict__ = self.__dict__.copy()
-        other._set_request(request)
-        return other
 
     @property
     def depends_on_other_pods(self) -> bool:
@@ -240,19 +220,39 @@ class CompiledCluster:
         for w in range(len(self.templates)):
             self._add_affinity(w)
             self._add_spread(w)
+        # By workload, the node that the spec gives each pod.
+        self.stated_nodes = [[self.node_index.get(name, UNBOUND) for name in w.bound] for w in self.workloads]
+        self.tiers = np.array([template.tier for template in self.templates], np.intp)
+        self._queue_classes = [
+            (template.workload.controller != "daemonset", -template.tier, template.eligible_node_count)
+            for template in self.templates
+        ]
+        requests = np.array([template.request for template in self.templates])
+        self._set_requests(requests.reshape(-1, len(self.resources)))
+
+    def _set_requests(self, requests: Array) -> None:
+        """Set the pods' `requests` by [workload, resource], and what follows from them, by workload.
+
+        `amounts` pairs each nonzero request with its resource index. `queue_ranks` is the order of scheduling:
+        DaemonSets first, and then by priority, constraints and size.
+        """
+        self.requests = requests
+        rows = requests.tolist()
+        self.amounts = [[(r, amount) for r, amount in enumerate(row) if amount] for row in rows]
+        keys = [
+            (*queue_class, -row[_MEMORY], -row[_CPU])
+            for queue_class, row in zip(self._queue_classes, rows, strict=True)
+        ]
+        queue = sorted(range(len(keys)), key=keys.__getitem__)
+        self.queue_ranks: list[int] = np.argsort(queue).tolist()
 
     def with_requests(self, cores: Array, memory: Array) -> CompiledCluster:
-        """Return a copy whose pods request these cores and bytes, by workload. Its `workloads` are unchanged."""
+        """Return a copy whose pods request these cores and bytes, by workload. Its `templates` are unchanged."""
         other = copy.copy(self)
-        requests = np.array([template.request for template in self.templates]).reshape(
-            -1, len(self.resources)
-        )
+        requests = self.requests.copy()
         requests[:, _CPU] = [round(pod_cores * 1000, 6) for pod_cores in cores.tolist()]
         requests[:, _MEMORY] = memory
-        other.templates = [
-            template.with_request(request)
-            for template, request in zip(self.templates, np.ceil(requests), strict=True)
-        ]
+        other._set_requests(np.ceil(requests))
         return other
 
     def _build_resource_matrix(self, rows: list[dict[str, float]]) -> Array:
@@ -452,6 +452,7 @@ class CompiledCluster:
                     group,
                     domains,
                     counted_nodes,
+                    counted_domains=domains.list_with(counted_nodes),
                     slack=term.max_skew - 1 if counts_itself else term.max_skew,
                     min_domains=term.min_domains,
                     skips_lost_nodes=term.honor_taints and not workload.tolerates_lost_node,

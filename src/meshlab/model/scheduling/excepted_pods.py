@@ -103,8 +103,8 @@ class ExceptionRules:
 def find_equipped_nodes(cluster: CompiledCluster, template: PodTemplate) -> Array:
     """Return the mask of nodes that match a pod's selector and have the devices that it requests."""
     mask = template.selected_nodes
-    for resource_index, amount in template.amounts:
-        if resource_index >= _FIRST_DEVICE:
+    for resource_index, amount in enumerate(template.request.tolist()):
+        if amount and resource_index >= _FIRST_DEVICE:
             mask = mask & (cluster.allocatable[resource_index] >= amount)
     return mask
 

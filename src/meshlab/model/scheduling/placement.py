@@ -16,8 +16,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from meshlab.model.scheduling.compiled import CompiledCluster, Scale
-from meshlab.model.scheduling.scheduler import UNBOUND, Pod, Scheduler
+from meshlab.model.scheduling.compiled import UNBOUND, CompiledCluster, Scale
+from meshlab.model.scheduling.scheduler import Pod, Scheduler
+from meshlab.model.scheduling.spare_nodes import SpareNodes
 from meshlab.model.topology import Topology, UnknownComponent
 
 CAUSES = {
@@ -245,12 +246,12 @@ class Placement:
 
     def running(self, workload: str) -> int:
         """Return how many pods of a workload have a node."""
-        return int(self._state.running[_lookup_index(self._cluster.workload_index, workload)])
+        return self._state.running[_lookup_index(self._cluster.workload_index, workload)]
 
     def eligible(self, workload: str) -> tuple[str, ...]:
         """Return the machines that a workload's node selector, node affinity and tolerations allow."""
         template = self._cluster.templates[_lookup_index(self._cluster.workload_index, workload)]
-        nodes = np.flatnonzero(template.selected_nodes & template.tolerated_nodes).tolist()
+        nodes = np.flatnonzero(template.eligible_nodes).tolist()
         return tuple(self._get_node_name(node) for node in nodes)
 
     def violations(self) -> list[tuple[str, tuple[str, ...], str]]:
@@ -284,6 +285,14 @@ class Placement:
         an unreachable node. Disruption budgets and etcd quorum are not checked, and earlier Pending pods stay Pending.
         """
         return self._lose(self._state.copy(), machines, drain)
+
+    def is_sure_to_absorb(self, machines: Iterable[str]) -> bool:
+        """Return True if `after_loss` is sure to leave no pod unscheduled. This is quick, but may miss such a loss."""
+        return self._spare_nodes.absorbs([_lookup_index(self._cluster.node_index, name) for name in machines])
+
+    @cached_property
+    def _spare_nodes(self) -> SpareNodes:
+        return SpareNodes(self._state)
 
     def iter_after_losses(self, losses: Iterable[Iterable[str]]) -> Iterator[Placement]:
         """Yield the result of `after_loss` for each loss. Each may only be read, and only until the next."""
@@ -393,22 +402,21 @@ def place_compiled(
     templates = cluster.templates
     scheduler.open[[cluster.node_index[name] for name in unavailable_machines]] = False
 
-    def immovable_first(workload_index: int) -> tuple[bool, tuple[float, ...]]:
-        template = templates[workload_index]
-        return template.mobility != "none", template.queue_key
+    def immovable_first(workload_index: int) -> tuple[bool, int]:
+        return templates[workload_index].mobility != "none", cluster.queue_ranks[workload_index]
 
     # Pods are added in batches, which is quicker. This holds the stated nodes of the current batch, by workload.
     homes: dict[int, list[int]] = {}
     for workload_index in sorted(range(len(templates)), key=immovable_first):
         template = templates[workload_index]
-        homes[workload_index] = [cluster.node_index.get(name, UNBOUND) for name in template.stated_machines]
+        homes[workload_index] = cluster.stated_nodes[workload_index]
         if template.workload.controller != "daemonset":
             continue
         # A DaemonSet also gets a pod on each eligible node that the spec does not list.
-        eligible_nodes = np.flatnonzero(template.selected_nodes & template.tolerated_nodes & scheduler.open)
+        eligible_nodes = np.flatnonzero(template.eligible_nodes & scheduler.open)
         other_nodes = sorted(set(eligible_nodes.tolist()) - set(homes[workload_index]))
         if reschedule and not template.depends_on_other_pods:
-            homes[workload_index] += other_nodes
+            homes[workload_index] = homes[workload_index] + other_nodes
         elif other_nodes:
             scheduler.add_at_homes(homes, must_fit=reschedule)
             homes = {}

@@ -8,9 +8,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from meshlab.base.errors import MeshlabError
 from meshlab.model.assumptions.scope import NODES, compute_scope
-from meshlab.model.components import is_specified
-from meshlab.model.errors import MeshlabError
+from meshlab.model.components import Machine, is_specified
+from meshlab.model.constraints import parse_selector
 from meshlab.model.network.reachability import network_classes, path_components
 from meshlab.model.scheduling.compiled import Scale
 from meshlab.model.scheduling.excepted_pods import ALREADY_PENDING, EXPENDABLE, PINNED, ExceptionRules
@@ -38,7 +39,8 @@ class Loss:
         The exceptions, which do not affect `survives`: pods tied to the lost nodes, such as by a local volume or a
         hostname selector; pods that were Pending before for another reason; and Pending pods of negative priority.
     overloaded
-        The resources whose measured use does not fit on the remaining nodes. Only capacity forecasts set it.
+        The resources whose measured use does not fit on the remaining nodes, and the replicas of each chain that
+        fails the loss. Only capacity forecasts set it.
     below_minimum, unavailable
         Workloads left with too few pods to serve. The latter adds their dependents, and assumes that nobody deletes the
         StatefulSet pods or detaches the volumes that wait for the lost nodes.
@@ -97,7 +99,7 @@ class Loss:
         for label, items in (
             ("cannot reach the control plane", self.disconnected),
             ("Pending", self.pending),
-            ("insufficient for the usage data", self.overloaded),
+            ("insufficient", self.overloaded),
             ("cannot move", self.pinned),
             ("already Pending", self.already_pending),
             ("expendable", self.expendable),
@@ -133,10 +135,28 @@ def list_worker_sites(topology: Topology) -> tuple[str, ...]:
     return tuple(dict.fromkeys(machine.site for machine in machines))
 
 
+def _list_shared_machines(topology: Topology) -> list[Machine]:
+    """Return the machines that no chain has. A chain that starts later can reserve its machines by node affinity."""
+    reserved: set[str] = set()
+    for chain in (workload for workload in topology.workloads if workload.is_blockchain):
+        reserved.update(chain.machines)
+        for selector in chain.node_affinity:
+            for key, operator, values in parse_selector(selector):
+                if (key, operator) == ("metadata.name", "In"):
+                    reserved.update(values)
+    return [machine for machine in topology.machines if machine.name not in reserved]
+
+
+def _list_shared_sites(topology: Topology) -> set[str]:
+    """Return the sites with a node that accepts ordinary pods, and that no chain has."""
+    machines = _list_shared_machines(topology)
+    return {m.site for m in machines if m.role == "worker" or topology.settings.allow_scheduling}
+
+
 def find_only_zone(topology: Topology) -> str:
-    """Return the zone of all nodes in the sites that have workers; empty unless they share one."""
-    sites = list_worker_sites(topology)
-    zones = {machine.zone for machine in topology.machines if machine.site in sites}
+    """Return the zone of all nodes in the sites that have workers; empty unless they share one. Chains do not count."""
+    sites = _list_shared_sites(topology)
+    zones = {m.zone for m in _list_shared_machines(topology) if m.site in sites or not sites}
     return zones.pop() if len(zones) == 1 else ""
 
 
@@ -145,6 +165,9 @@ def group_by_domain(topology: Topology, domains: Sequence[str]) -> dict[tuple[st
 
     If other kinds of domain are present too, two are left out, because their pods would have nowhere to move or there
     are none to move: a site that has all of the workers or none, and the zone that `find_only_zone` returns.
+
+    The machines of chains make no zone or site count. Otherwise, one replica in a second site would be expected to
+    hold every pod of the first. The table of losses says whether a chain survives the loss of a site.
     """
     members: dict[tuple[str, str], list[str]] = defaultdict(list)
     for domain in [domains] if isinstance(domains, str) else dict.fromkeys(domains):
@@ -156,17 +179,47 @@ def group_by_domain(topology: Topology, domains: Sequence[str]) -> dict[tuple[st
             if name := getattr(machine, _MACHINE_FIELD_BY_DOMAIN[domain]):
                 members[domain, name].append(machine.name)
     if any(domain != "site" for domain, _ in members):
-        worker_sites = list_worker_sites(topology)
+        worker_sites = _list_shared_sites(topology)
         for site in {machine.site for machine in topology.machines}:
             if site not in worker_sites or len(worker_sites) == 1:
                 members.pop(("site", site), None)
     if any(domain != "zone" for domain, _ in members):
-        members.pop(("zone", find_only_zone(topology)), None)
+        zones = {machine.zone for machine in _list_shared_machines(topology)} - {find_only_zone(topology)}
+        for zone in {machine.zone for machine in topology.machines} - zones:
+            members.pop(("zone", zone), None)
     return dict(members)
 
 
 def iter_losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 1.0) -> Iterator[Loss]:
-    """Yield the rows of `n_plus_one` one at a time."""
+    """Lose each failure domain in turn and reschedule its pods. Yield one row at a time.
+
+    Parameters
+    ----------
+    topology
+        The cluster. Pods that do not fit on their stated machine are rescheduled first. NotReady nodes count as
+        lost in every row.
+    domains
+        Any of ``node``, ``host``, ``zone`` and ``site``.
+    scale
+        A factor for all CPU and memory requests, or factors by ``(workload, resource)``.
+
+    Raises
+    ------
+    MeshlabError
+        A domain or factor is invalid.
+
+    Notes
+    -----
+    Pods are queued by priority, then the most constrained and largest first. A real cluster queues pods of equal
+    priority as they arrive, so a nearly full one can pack them differently.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> loss = list(iter_losses(reference()))[3]
+    >>> loss.name, loss.pending, loss.unavailable
+    ('worker-1', (), ('solana',))
+    """
     is_default_table = tuple(domains) == DOMAINS and scale == 1.0
     if is_default_table and id(topology) in _TABLE_CACHE:
         yield from _TABLE_CACHE[id(topology)]
@@ -260,59 +313,3 @@ def _find_workloads_below_minimum(topology: Topology, placement: Placement, name
             if workload.group:
                 affected.add(workload.group)
     return affected
-
-
-def n_plus_one(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 1.0) -> tuple[Loss, ...]:
-    """Lose each failure domain in turn and reschedule its pods.
-
-    Parameters
-    ----------
-    topology
-        The cluster. Pods that do not fit on their stated machine are rescheduled first. NotReady nodes count as
-        lost in every row.
-    domains
-        Any of ``node``, ``host``, ``zone`` and ``site``.
-    scale
-        A factor for all CPU and memory requests, or factors by ``(workload, resource)``.
-
-    Raises
-    ------
-    MeshlabError
-        A domain or factor is invalid.
-
-    Notes
-    -----
-    Pods are queued by priority, then the most constrained and largest first. A real cluster queues pods of equal
-    priority as they arrive, so a nearly full one can pack them differently.
-
-    Examples
-    --------
-    >>> from meshlab.model.spec import reference
-    >>> loss = n_plus_one(reference())[3]
-    >>> loss.name, loss.pending, loss.unavailable
-    ('worker-1', (), ('solana',))
-    """
-    return tuple(iter_losses(topology, domains, scale))
-
-
-def survives(
-    topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 1.0, *, capacity_only: bool = False
-) -> bool | None:
-    """Return whether the cluster survives every single loss, or None if that is unknown. Stops at the first failure.
-
-    The parameters are those of `n_plus_one`; `capacity_only` tests `Loss.has_capacity` instead of `Loss.survives`.
-
-    Examples
-    --------
-    >>> from meshlab.model.spec import reference
-    >>> survives(reference()), survives(reference(), scale=2)
-    (True, False)
-    """
-    verdict: bool | None = True
-    for loss in iter_losses(topology, domains, scale):
-        result = loss.has_capacity if capacity_only else loss.survives
-        if result is False:
-            return False
-        if result is None:
-            verdict = None
-    return verdict

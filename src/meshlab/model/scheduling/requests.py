@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.model.units import parse_kubernetes_quantity
+from meshlab.base.units import parse_kubernetes_quantity
 
 
 def pod_requests(spec: Mapping[str, Any]) -> dict[str, float]:

@@ -11,17 +11,18 @@ mobility is how far its volumes let it move from there: to ``any`` node, within 
 from __future__ import annotations
 
 import copy
+from array import array
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from heapq import heapify, heappop, heappush
+from itertools import chain
 from typing import NamedTuple
 
 import numpy as np
 
-from meshlab.model.scheduling.compiled import Array, CompiledCluster, PodTemplate, SpreadConstraint
+from meshlab.model.scheduling.compiled import UNBOUND, Array, CompiledCluster, SpreadConstraint
 
 Pod = tuple[int, int]
 """Workload index and replica number."""
-UNBOUND = -1
 MAX_NODES_FOR_VICTIM_COMPARISON = 20
 """In larger clusters, preemption takes the first node with victims of the lowest priority."""
 _COPIED_FIELDS = ("open", "used", "free", "running", "homes", "_tiers", "_disk_space")
@@ -61,19 +62,19 @@ class Scheduler:
         self._disk_space = cluster.disk_space.copy()
         self.where: list[list[int]] = [[] for _ in cluster.templates]
         self.pods: list[tuple[Pod, ...]] = [()] * len(cluster.names)
-        self.running = np.zeros(len(cluster.templates), np.int32)
+        self.running = [0] * len(cluster.templates)
         self.homes: dict[Pod, int] = {}
         # Usage by [tier, resource, node]. The highest tier is omitted because it cannot be preempted.
         self._tiers = np.zeros((max(0, len(cluster.priorities) - 1), *self.used.shape))
-        # The number of pods by group and node.
-        self._counts = [np.zeros(len(cluster.names), np.int32)] * len(cluster.lowest_tier)
+        # By group, the node of each bound pod. NumPy reads such an array without converting its items.
+        self._group_nodes = [array("q")] * len(cluster.lowest_tier)
         self._unshared_workloads: set[int] = set()
         self._changed_nodes: set[int] = set()
 
     def copy(self) -> Scheduler:
         """Return an independent state. Per-workload data is shared until one side changes it."""
         other = copy.copy(self)
-        for name in (*_COPIED_FIELDS, "where", "pods", "_counts"):
+        for name in (*_COPIED_FIELDS, "where", "pods", "_group_nodes"):
             setattr(other, name, getattr(self, name).copy())
         self._unshared_workloads, other._unshared_workloads = set(), set()
         other._changed_nodes = set()
@@ -89,7 +90,7 @@ class Scheduler:
         for workload_index in self._unshared_workloads:
             self.where[workload_index] = original.where[workload_index]
             for group in self.cluster.templates[workload_index].groups:
-                self._counts[group] = original._counts[group]
+                self._group_nodes[group] = original._group_nodes[group]
         for node in self._changed_nodes:
             self.pods[node] = original.pods[node]
         self._unshared_workloads, self._changed_nodes = set(), set()
@@ -106,28 +107,49 @@ class Scheduler:
         """Create pods in the given order, and bind each to its home if it has one.
 
         With `must_fit`, a pod stays unbound if its home is open and lacks the resources. The result is that of `add`
-        and `bind` for each pod, but the amounts are summed in lists, which is several times quicker.
+        and `bind` for each pod, but the requests are summed in arrays, which is several times quicker.
         """
-        used = self.used.T.tolist()
-        limits = np.where(self.open & must_fit, self.cluster.allocatable, np.inf).T.tolist()
+        pod_counts = [len(homes) for homes in homes_by_workload.values()]
+        workloads = np.repeat(np.fromiter(homes_by_workload, np.intp), pod_counts)
+        nodes = np.fromiter(chain.from_iterable(homes_by_workload.values()), np.intp)
+        if must_fit:
+            nodes[self._list_overflowing_pods(workloads, nodes)] = UNBOUND
+        self.used += self._sum_requests(workloads, nodes)
+        self.free = self.cluster.allocatable - self.used
+        for tier, usage in enumerate(self._tiers):
+            is_in_tier = self.cluster.tiers[workloads] == tier
+            usage += self._sum_requests(workloads[is_in_tier], nodes[is_in_tier])
+
         pods = [list(pods_on_node) for pods_on_node in self.pods]
+        remaining_nodes = iter(nodes.tolist())
         for workload_index, homes in homes_by_workload.items():
             self._unshare(workload_index)
-            template = self.cluster.templates[workload_index]
             where = self.where[workload_index]
-            nodes = []
-            for replica, home in enumerate(homes, len(where)):
-                if home != UNBOUND and _reserve(template, used[home], limits[home]):
-                    where.append(home)
-                    pods[home].append((workload_index, replica))
-                    nodes.append(home)
+            bound_nodes = []
+            for home, node in zip(homes, remaining_nodes, strict=False):
+                pod = (workload_index, len(where))
+                where.append(node)
+                if node == UNBOUND:
+                    self.homes[pod] = home
                 else:
-                    where.append(UNBOUND)
-                    self.homes[workload_index, replica] = home
-            self._update_counts(workload_index, nodes, 1)
+                    pods[node].append(pod)
+                    bound_nodes.append(node)
+            self._update_counts(workload_index, bound_nodes, 1)
         self.pods = [tuple(pods_on_node) for pods_on_node in pods]
-        self.used.T[:] = np.reshape(used, self.used.T.shape)
-        self.free = self.cluster.allocatable - self.used
+
+    def _sum_requests(self, workloads: Array, nodes: Array) -> Array:
+        """Return the requests by resource and node, given the workload and the node of some pods."""
+        is_bound = nodes != UNBOUND
+        requests = self.cluster.requests[workloads[is_bound]]
+        return np.array([np.bincount(nodes[is_bound], amounts, len(self.open)) for amounts in requests.T])
+
+    def _list_overflowing_pods(self, workloads: Array, nodes: Array) -> list[int]:
+        """Return the positions of the pods that their open node has no room for, if they are added in order."""
+        is_overfull = self.open & (self._sum_requests(workloads, nodes) > self.free).any(axis=0)
+        [positions] = np.isin(nodes, np.flatnonzero(is_overfull)).nonzero()
+        free = self.free.T.tolist()
+        pods = zip(positions.tolist(), workloads[positions].tolist(), nodes[positions].tolist(), strict=True)
+        return [position for position, w, node in pods if not _reserve(self.cluster.amounts[w], free[node])]
 
     def bind(self, pod: Pod, node: int) -> None:
         """Put an unbound pod on a node, whether or not it fits."""
@@ -154,6 +176,7 @@ class Scheduler:
             self._update_counts(workload_index, (node,), -1)
             self.where[workload_index][replica] = UNBOUND
             self.homes[pod] = node
+        self._tiers[:, :, node] = 0
         self.used[:, node] = self.cluster.system[:, node]
         self.free[:, node] = self.cluster.allocatable[:, node] - self.used[:, node]
         return pods
@@ -164,38 +187,41 @@ class Scheduler:
             self._unshared_workloads.add(workload_index)
             self.where[workload_index] = self.where[workload_index].copy()
             for group in self.cluster.templates[workload_index].groups:
-                self._counts[group] = self._counts[group].copy()
+                self._group_nodes[group] = self._group_nodes[group][:]
 
     def _update_usage(self, workload_index: int, node: int, sign: int) -> None:
         self._update_counts(workload_index, (node,), sign)
         # One element changes much faster through a memoryview than through its array.
         used, free = self.used.data, self.free.data
-        for resource_index, amount in self.cluster.templates[workload_index].amounts:
+        amounts = self.cluster.amounts[workload_index]
+        for resource_index, amount in amounts:
             used[resource_index, node] += sign * amount
             free[resource_index, node] -= sign * amount
+        tier = self.cluster.templates[workload_index].tier
+        if tier < len(self._tiers):
+            tiers = self._tiers.data
+            for resource_index, amount in amounts:
+                tiers[tier, resource_index, node] += sign * amount
 
     def _update_counts(self, workload_index: int, nodes: Sequence[int], sign: int) -> None:
-        """Add or subtract a pod on each of the nodes, in everything except `used` and `free`."""
+        """Add or subtract a pod on each of the nodes, in everything except the sums of requests."""
         self._unshare(workload_index)
         self._changed_nodes.update(nodes)
         self.running[workload_index] += sign * len(nodes)
         template = self.cluster.templates[workload_index]
         for group in template.groups:
-            counts = self._counts[group].data
-            for node in nodes:
-                counts[node] += sign
+            if sign > 0:
+                self._group_nodes[group].extend(nodes)
+            else:
+                for node in nodes:
+                    self._group_nodes[group].remove(node)
         if template.local_storage:
             for node in nodes:
                 self._disk_space[node] -= sign * template.local_storage
-        if template.tier < len(self._tiers):
-            tiers = self._tiers.data
-            for node in nodes:
-                for resource_index, amount in template.amounts:
-                    tiers[template.tier, resource_index, node] += sign * amount
 
     def has_resources_for(self, workload_index: int, node: int) -> bool:
         """Return whether a node has the resources for one more pod of a workload."""
-        for resource_index, amount in self.cluster.templates[workload_index].amounts:
+        for resource_index, amount in self.cluster.amounts[workload_index]:
             if self.free.item(resource_index, node) < amount:
                 return False
         return True
@@ -208,7 +234,7 @@ class Scheduler:
         yield "taint", template.tolerated_nodes
         yield "node-selector", template.selected_nodes
         yield from self._iter_rule_filters(pod)
-        for resource_index, amount in template.amounts:
+        for resource_index, amount in self.cluster.amounts[workload_index]:
             yield (
                 f"insufficient-{self.cluster.resources[resource_index]}",
                 self.free[resource_index] >= amount,
@@ -233,13 +259,14 @@ class Scheduler:
         tier = template.tier if preempting else 0
         for (cause, group, _), domains in template.exclusions.items():
             if cluster.lowest_tier[group] >= tier:
-                yield cause, domains.sum_by_domain(self._counts[group]) == 0
+                yield cause, domains.by_node(domains.count_pods(self._group_nodes[group]) == 0)
         for spread in template.spread:
             if cluster.lowest_tier[spread.group] >= tier:
                 yield "topology-spread", self._find_nodes_within_skew(spread)
         if template.affinity:
             affinity_masks = [
-                domains.sum_by_domain(self._counts[group]) > 0 for group, domains in template.affinity
+                domains.by_node(domains.count_pods(self._group_nodes[group]) > 0)
+                for group, domains in template.affinity
             ]
             # The first pod of a group with affinity to itself may start anywhere.
             first_group, _ = template.affinity[0]
@@ -249,23 +276,24 @@ class Scheduler:
 
     def _find_nodes_within_skew(self, spread: SpreadConstraint) -> Array:
         """Return the mask of nodes on which one more pod satisfies a topology spread constraint."""
-        counted_nodes = spread.counted_nodes
+        counted_nodes, counted_domains = spread.counted_nodes, spread.counted_domains
         if spread.skips_lost_nodes:
             counted_nodes = counted_nodes & self.open
-        totals = spread.domains.sum_by_domain(self._counts[spread.group] * counted_nodes)
-        domain_counts = totals[counted_nodes]
-        has_enough_domains = len(domain_counts) and (
-            spread.min_domains == 1 or len(np.unique(spread.domains.ids[counted_nodes])) >= spread.min_domains
-        )
-        minimum = domain_counts[domain_counts.argmin()] if has_enough_domains else 0
-        mask: Array = spread.domains.labelled & (totals <= minimum + spread.slack)
-        return mask
+            counted_domains = spread.domains.list_with(counted_nodes)
+        pod_nodes = np.asarray(self._group_nodes[spread.group])
+        totals = spread.domains.count_pods(pod_nodes[counted_nodes[pod_nodes]])
+        counted_totals = totals[counted_domains]
+        has_enough_domains = len(counted_domains) >= max(1, spread.min_domains)
+        minimum = counted_totals.item(counted_totals.argmin()) if has_enough_domains else 0
+        is_within_skew = totals <= minimum + spread.slack
+        is_within_skew[0] = False  # These nodes lack the label.
+        return spread.domains.by_node(is_within_skew)
 
     def _find_allowed_nodes(self, pod: Pod, preempting: bool = False) -> Array:
         """Return the mask of nodes that pass every filter except those for resources."""
         workload_index, _ = pod
         template = self.cluster.templates[workload_index]
-        mask: Array = self.open & template.tolerated_nodes & template.selected_nodes
+        mask: Array = self.open & template.eligible_nodes
         for _, passed in self._iter_rule_filters(pod, preempting):
             mask &= passed
         return mask
@@ -276,7 +304,7 @@ class Scheduler:
         return self._keep_nodes_with_resources(workload_index, self._find_allowed_nodes(pod))
 
     def _keep_nodes_with_resources(self, workload_index: int, mask: Array) -> Array:
-        for resource_index, amount in self.cluster.templates[workload_index].amounts:
+        for resource_index, amount in self.cluster.amounts[workload_index]:
             mask = mask & (self.free[resource_index] >= amount)
         return mask
 
@@ -287,7 +315,7 @@ class Scheduler:
             return ()
         least_free = self.free[:, nodes].min(axis=1)
         workload_index, _ = pod
-        amounts = self.cluster.templates[workload_index].amounts
+        amounts = self.cluster.amounts[workload_index]
         return tuple(self.cluster.resources[r] for r, amount in amounts if least_free[r] < amount)
 
     def bindable(self, pod: Pod) -> Array:
@@ -314,7 +342,7 @@ class Scheduler:
         if not len(nodes):
             return UNBOUND
         workload_index, _ = pod
-        cost = self._score_nodes(self.cluster.templates[workload_index])
+        cost = self._score_nodes(workload_index)
         node: int = nodes.item(cost[nodes].argmin())
         # The best node is among the emptiest, so the resources of the others seldom matter.
         if not self.has_resources_for(workload_index, node):
@@ -325,10 +353,12 @@ class Scheduler:
         self.bind(pod, node)
         return node
 
-    def _score_nodes(self, template: PodTemplate) -> Array:
+    def _score_nodes(self, workload_index: int) -> Array:
         """Return each node's cost for a pod; lower is better."""
         cluster = self.cluster
-        cores, memory = template.request.item(_CPU), template.request.item(_MEMORY)
+        template = cluster.templates[workload_index]
+        cores = cluster.requests.item(workload_index, _CPU)
+        memory = cluster.requests.item(workload_index, _MEMORY)
         # LeastAllocated and BalancedAllocation add up to the larger of the CPU and memory shares.
         cost: Array = np.maximum(
             (self.used[_CPU] + cores) * cluster.inverse_allocatable[_CPU],
@@ -340,12 +370,12 @@ class Scheduler:
         if template.avoided_nodes is not None:
             cost += _AVOIDED_NODE_COST * template.avoided_nodes
         for group, domains, weight in template.preferences:
-            cost += weight * domains.sum_by_domain(self._counts[group])
+            cost += domains.by_node(weight * domains.count_pods(self._group_nodes[group]))
         # Only some provisioners report their capacity to the scheduler, so disk space is a preference.
         if template.local_storage:
             cost[self._disk_space < template.local_storage] += _FULL_DISK_COST
         # A pod on a node of unknown size makes the verdict unknown, so use such nodes last.
-        for resource_index, _ in template.amounts:
+        for resource_index, _ in cluster.amounts[workload_index]:
             if cluster.any_unsized[resource_index]:
                 cost += _UNKNOWN_SIZE_COST * cluster.unsized[resource_index]
         return cost
@@ -361,7 +391,7 @@ class Scheduler:
         # Both are for evicting the pods of each lower tier together with all below it.
         freed_by_tier = self._tiers[: template.tier].cumsum(axis=0)
         fits_by_tier = freed_by_tier[:, _POD_COUNT] > 0
-        for resource_index, amount in template.amounts:
+        for resource_index, amount in self.cluster.amounts[workload_index]:
             fits_by_tier &= self.free[resource_index] + freed_by_tier[:, resource_index] >= amount
         nodes = np.flatnonzero(mask & fits_by_tier[-1])
         lowest_sufficient_tiers = fits_by_tier[:, nodes].argmax(axis=0)
@@ -410,14 +440,14 @@ class Scheduler:
 
     def run(self, pods: Iterable[Pod]) -> dict[Pod, int]:
         """Schedule unbound pods until no more fit. Return the previous node of each, and of each preempted pod."""
-        templates = self.cluster.templates
+        ranks = self.cluster.queue_ranks
         previous_nodes = {pod: self.homes[pod] for pod in pods}
         pending_pods = list(previous_nodes)
         # A pod is not tried if an equivalent one has failed and `_describe_peers` has not changed since.
-        failures: dict[tuple[int, int], list[object]] = {}
+        failures: dict[tuple[int, int], list[int]] = {}
         made_progress = True
         while pending_pods and made_progress:
-            queue = [(templates[pod[0]].queue_key, pod) for pod in pending_pods]
+            queue = [(ranks[pod[0]], pod) for pod in pending_pods]
             heapify(queue)
             pending_pods = []
             made_progress = False
@@ -429,7 +459,7 @@ class Scheduler:
                 if not fails_again and self.schedule(pod) == UNBOUND:
                     for victim in self.preempt(pod):
                         previous_nodes.setdefault(victim, self.homes[victim])
-                        heappush(queue, (templates[victim[0]].queue_key, victim))
+                        heappush(queue, (ranks[victim[0]], victim))
                         failures.clear()
                     if pod in self.homes:  # It is still unbound.
                         failures[key] = self._describe_peers(workload_index)
@@ -440,18 +470,14 @@ class Scheduler:
                     made_progress = bool(pending_pods)
         return previous_nodes
 
-    def _describe_peers(self, workload_index: int) -> list[object]:
+    def _describe_peers(self, workload_index: int) -> list[int]:
         """Return a value that changes when a pod is bound that may allow a workload more nodes.
 
         Those are its own pods, which may share a volume, and those that its spread and affinity rules count.
         """
         template = self.cluster.templates[workload_index]
         groups = [spread.group for spread in template.spread] + [group for group, _ in template.affinity]
-        return [self.running.item(workload_index), *(self._counts[group].tobytes() for group in groups)]
-
-    def get_queue_key(self, workload_index: int) -> tuple[float, ...]:
-        """Return the queue position of a workload: DaemonSets, then by priority, constraints and size."""
-        return self.cluster.templates[workload_index].queue_key
+        return [self.running[workload_index], *(len(self._group_nodes[group]) for group in groups)]
 
     def get_equivalence_key(self, pod: Pod) -> tuple[int, int]:
         """Return a key shared by unbound pods that pass the same filters."""
@@ -460,11 +486,11 @@ class Scheduler:
         return workload_index, UNBOUND if can_move_anywhere else self.homes[pod]
 
 
-def _reserve(template: PodTemplate, used: list[float], limits: Sequence[float]) -> bool:
-    """Add a pod's requests to the amounts that a node uses, unless that exceeds a limit. Return whether it fits."""
-    for resource_index, amount in template.amounts:
-        if used[resource_index] + amount > limits[resource_index]:
+def _reserve(amounts: Sequence[tuple[int, float]], free: list[float]) -> bool:
+    """Subtract a pod's requests from the free amounts of a node, if they fit. Return whether they do."""
+    for resource_index, amount in amounts:
+        if free[resource_index] < amount:
             return False
-    for resource_index, amount in template.amounts:
-        used[resource_index] += amount
+    for resource_index, amount in amounts:
+        free[resource_index] -= amount
     return True

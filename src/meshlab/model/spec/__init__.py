@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from meshlab.model.data_files import data_file
 from meshlab.model.spec.bundled import spec_file
-from meshlab.model.spec.load import load, parse, reference
+from meshlab.model.spec.load import load, load_stored, parse, reference
 from meshlab.model.spec.writing.write import dump
 
-__all__ = ["data_file", "dump", "load", "parse", "reference", "spec_file"]
+__all__ = ["data_file", "dump", "load", "load_stored", "parse", "reference", "spec_file"]

@@ -8,6 +8,7 @@ from typing import Any
 
 from meshlab.model import components
 from meshlab.model.components.offers import Offer
+from meshlab.model.components.services import Backups
 from meshlab.model.components.settings import AcceptedRisk, DemandStep, Monitoring, UsageFiles, UserGroup
 from meshlab.model.components.workload import Exposure, ExtraPort, InitialData, Proxy
 from meshlab.model.constraints import (
@@ -65,6 +66,7 @@ def topology_from_spec(spec: schema.Spec, origin: str = "") -> Topology:
             for group in spec.users
         ),
         monitoring=Monitoring(**dict(spec.monitoring)) if spec.monitoring else None,
+        backups=Backups(**dict(spec.backups)) if spec.backups else None,
     )
 
 
@@ -82,9 +84,8 @@ def build_profile(spec: ProfileSpec) -> PlatformProfile:
 def _build_versions(spec: schema.VersionsSpec) -> components.Versions:
     """Return the versions with the ``v`` prefix that Talos and Kubernetes image tags use."""
     values = dict(spec)
-    for key in ("talos", "kubernetes"):
-        values[key] = f"v{values[key].removeprefix('v')}"
-    return components.Versions(**values)
+    stated = spec.model_fields_set & {"talos", "kubernetes"}
+    return components.Versions(**values).state(**{key: f"v{values[key].removeprefix('v')}" for key in stated})
 
 
 def _build_components(

@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from meshlab.base.errors import InputError
+from meshlab.base.messages.suggestions import suggest_names
+from meshlab.base.parsing.files import STDIN, reject_content, suggest_path
 from meshlab.model.data_files import data_file
-from meshlab.model.errors import InputError
-from meshlab.model.messages.suggestions import suggest_names
-from meshlab.model.parsing.files import STDIN, reject_content, suggest_path
 
 _SPECS = ("reference", "starter", "hardened")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Self
 
-from meshlab.model.parsing import parse_yaml_documents
+from meshlab.base.parsing import parse_yaml_documents
 from meshlab.model.spec.plain_yaml import dump_portable_yaml
 
 PRIVATE_HEADER = "# Imported by meshlab. This patch may contain secrets: do not commit it.\n"

@@ -8,12 +8,13 @@ from __future__ import annotations
 from functools import cache
 from pathlib import Path
 
+from meshlab.base.errors import InputError, Problem
+from meshlab.base.formats import check_format
+from meshlab.base.parsing import YAML_LIMITS, parse_yaml, read_text, strip_positions
+from meshlab.base.parsing.invisible import INVISIBLE_PATTERN, find_invisible_values, parse_or_name_invisible
 from meshlab.model.assumptions.gaps import record_assumed_values
+from meshlab.model.components import Versions
 from meshlab.model.data_files import data_file
-from meshlab.model.errors import InputError, Problem
-from meshlab.model.formats import check_format
-from meshlab.model.parsing import YAML_LIMITS, parse_yaml, read_text, strip_positions
-from meshlab.model.parsing.invisible import INVISIBLE_PATTERN, find_invisible_values, parse_or_name_invisible
 from meshlab.model.spec.bundled import spec_file
 from meshlab.model.topology import Topology
 
@@ -35,6 +36,16 @@ def load(file: str | Path) -> Topology:
     """
     path = spec_file(file)
     return parse(read_text(path, YAML_LIMITS), str(file if path == Path(file) else path))
+
+
+def load_stored(file: Path) -> Topology:
+    """Load the copy of a spec that meshlab has stored with a run or an incident."""
+    return with_earlier_defaults(load(file))
+
+
+def with_earlier_defaults(topology: Topology) -> Topology:
+    """Return a spec as releases up to 0.7.0 read it. They stored no version that equalled their default."""
+    return topology.keep_versions(Versions(talos="v1.13.9", kubernetes="v1.36.3"))
 
 
 def parse(text: str, file: str = "<spec>") -> Topology:

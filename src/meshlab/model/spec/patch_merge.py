@@ -12,9 +12,9 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from meshlab.model.errors import InputError, MeshlabError
-from meshlab.model.parsing import PlainScalar, parse_yaml_documents, strip_positions
-from meshlab.model.parsing.problems import redact_parse_error
+from meshlab.base.errors import InputError, MeshlabError
+from meshlab.base.parsing import PlainScalar, parse_yaml_documents, strip_positions
+from meshlab.base.parsing.problems import redact_parse_error
 
 Document = dict[str, Any]
 KeyPath = tuple[str | int, ...]

@@ -12,8 +12,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from meshlab.model.errors import InputError
-from meshlab.model.parsing import YAML_LIMITS, read_text, strip_positions
+from meshlab.base.errors import InputError
+from meshlab.base.parsing import YAML_LIMITS, read_text, strip_positions
 from meshlab.model.spec.inline_patch import InlinePatch
 from meshlab.model.spec.patch_merge import Document, KeyPath, parse_documents
 from meshlab.model.spec.validation.source_map import YamlSourceMap

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import cache
 from typing import Any
 
-from meshlab.model.parsing import PlainScalar, YamlList, YamlMap, is_yaml_string
+from meshlab.base.parsing import PlainScalar, YamlList, YamlMap, is_yaml_string
 
 WIDTH = 1 << 20
 """A line width large enough to disable wrapping."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from meshlab.model.errors import InputError, Problem
-from meshlab.model.parsing import YAML_LIMITS, parse_yaml, read_text, strip_positions
-from meshlab.model.parsing.invisible import parse_or_name_invisible
+from meshlab.base.errors import InputError, Problem
+from meshlab.base.parsing import YAML_LIMITS, parse_yaml, read_text, strip_positions
+from meshlab.base.parsing.invisible import parse_or_name_invisible
 from meshlab.model.spec.validation.repair import SchemaRecovery
 from meshlab.model.spec.validation.source_map import YamlSourceMap
 from meshlab.model.spec.validation.workload_checks import check_platform_profiles

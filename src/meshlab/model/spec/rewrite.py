@@ -6,11 +6,12 @@ import re
 from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import NamedTuple
 
 from yaml import YAMLError
 
-from meshlab.model.errors import InputError
+from meshlab.base.errors import InputError
 from meshlab.model.spec.load import parse
 from meshlab.model.spec.writing.comments import list_user_comments
 from meshlab.model.spec.writing.outdated import update_annotations
@@ -52,8 +53,12 @@ def dump_like(topology: Topology, text: str, file: str, renames: Mapping[str, st
 
 
 def _edit(topology: Topology, text: str, file: str, known_renames: Mapping[str, str]) -> str:
-    current = to_saved_document(parse(text, file), pin_versions=True)
-    wanted = to_saved_document(topology, pin_versions=True)
+    saved = parse(text, file)
+    # A version that the file states stays stated.
+    stated = set(topology.versions.unstated).difference(saved.versions.unstated)
+    versions = topology.versions.state(**{key: getattr(topology.versions, key) for key in stated})
+    current = to_saved_document(saved)
+    wanted = to_saved_document(replace(topology, versions=versions))
     required_comments = Counter(list_user_comments(text))
     for _ in range(_MAX_ROUNDS):
         renames = find_renames(current, wanted, known_renames)
@@ -61,7 +66,7 @@ def _edit(topology: Topology, text: str, file: str, known_renames: Mapping[str, 
         edited = edit_text(text, current, wanted, renames)
         required_comments -= Counter(edited.removed_comments)
         text = update_annotations(edited.text, current, wanted, renames)
-        current = to_saved_document(parse(text, topology.origin), pin_versions=True)
+        current = to_saved_document(parse(text, topology.origin))
         if current == wanted and required_comments <= Counter(list_user_comments(text)):
             return text
     raise CannotEdit

@@ -13,8 +13,8 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.folders import stage_folder
 from meshlab.model.components import Machine, MachineGroup
-from meshlab.model.errors import InputError
 from meshlab.model.spec.inline_patch import PRIVATE_HEADER, InlinePatch, iter_patch_owners
 from meshlab.model.topology import Topology
 
@@ -70,7 +70,7 @@ def list_cluster_extensions(topology: Topology) -> tuple[str, ...]:
 
 def without_patches(topology: Topology) -> Topology:
     """Return a copy that is safe to store or display: inline patches can contain secrets."""
-    return _map_patches(topology, lambda patches: ())
+    return map_patches(topology, lambda patches: ())
 
 
 def with_relative_patch_paths(topology: Topology, folder: Path) -> Topology:
@@ -81,7 +81,7 @@ def with_relative_patch_paths(topology: Topology, folder: Path) -> Topology:
             return patch
         return os.path.relpath(Path(topology.origin).parent / Path(patch).expanduser(), folder)
 
-    return _map_patches(topology, lambda patches: tuple(map(relocate, patches)))
+    return map_patches(topology, lambda patches: tuple(map(relocate, patches)))
 
 
 def without_private_patches(topology: Topology) -> Topology:
@@ -97,19 +97,16 @@ def save_private_patches(topology: Topology, folder: Path) -> Topology:
     private_folder = folder / PRIVATE_FOLDER
 
     def save(text: str) -> str:
-        private_folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        if not (private_folder / ".gitignore").exists():
-            (private_folder / ".gitignore").write_text("*\n", encoding="utf-8")
-        files = (private_folder / f"patch-{number}.yaml" for number in count(1))
-        file = next(file for file in files if not file.exists() or file.read_bytes() == text.encode())
-        file.touch(mode=0o600)
-        file.write_bytes(text.encode())
+        with stage_folder(private_folder, private=True) as stage:
+            if not (private_folder / ".gitignore").exists():
+                stage.write(".gitignore", "*\n")
+            files = (private_folder / f"patch-{number}.yaml" for number in count(1))
+            file = next(file for file in files if not file.exists() or file.read_bytes() == text.encode())
+            stage.write(file.name, text, private=True)
+            stage.commit()
         return f"{PRIVATE_FOLDER}/{file.name}"
 
-    try:
-        return _replace_private_patches(topology, save)
-    except OSError as error:
-        raise InputError.single(private_folder, f"cannot be written: {error.strerror}") from None
+    return _replace_private_patches(topology, save)
 
 
 def _replace_private_patches(topology: Topology, name_file: Callable[[str], str]) -> Topology:
@@ -118,10 +115,11 @@ def _replace_private_patches(topology: Topology, name_file: Callable[[str], str]
             return name_file(patch.text)
         return patch
 
-    return _map_patches(topology, lambda patches: tuple(map(convert, patches)))
+    return map_patches(topology, lambda patches: tuple(map(convert, patches)))
 
 
-def _map_patches(topology: Topology, convert: Callable[[tuple[str, ...]], tuple[str, ...]]) -> Topology:
+def map_patches(topology: Topology, convert: Callable[[tuple[str, ...]], tuple[str, ...]]) -> Topology:
+    """Return a copy in which `convert` has replaced the patches of the cluster, and of each group and machine."""
     components = tuple(
         replace(component, patches=convert(component.patches))
         if isinstance(component, Machine | MachineGroup) and component.patches

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import lru_cache
 
 from meshlab.model.components import Workload
-from meshlab.model.parsing.image_names import identify_program
+from meshlab.model.image_names import identify_program
 from meshlab.model.profiles import CHAINS
 from meshlab.model.tables.loading import ClientSoftware, load_clients
 from meshlab.model.topology import Topology

@@ -14,8 +14,8 @@ from datetime import date
 
 from meshlab.model.components import Workload
 from meshlab.model.hardware.volume_layout import DATA_VOLUME, list_data_volumes
+from meshlab.model.image_names import identify_client, parse_image_version, split_version
 from meshlab.model.imported_chains import find_chain_role
-from meshlab.model.parsing.image_names import identify_client, parse_image_version, split_version
 from meshlab.model.profiles import MAIN_NETWORKS
 from meshlab.model.profiles.clients import get_deployment
 from meshlab.model.tables.chain_clients import infer_client, list_clients

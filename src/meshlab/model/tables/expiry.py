@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from datetime import date, time
 from typing import Literal
 
-from meshlab.model.environment.clock import today
-from meshlab.model.errors import InputError
-from meshlab.model.messages.sanitize import join_truncated
+from meshlab.base.environment.clock import today
+from meshlab.base.errors import InputError
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.profiles.deployment import PRIVATE_NETWORK
 from meshlab.model.tables.fork_readiness import assess_workloads
 from meshlab.model.tables.forks import ForkRow, list_last_fork_rows, load_forks
@@ -138,6 +138,7 @@ def _format_fork_row(row: ForkRow) -> dict[str, str]:
         "date": row.fork.time.isoformat() if has_time_of_day else row.fork.when,
         "client": row.client,
         "minimum": f"{prefix}{row.minimum or 'unknown'}",
+        **({"confirmed": str(row.confirmed)} if row.confirmed else {}),
         "checked": row.checked,
         "source": row.source,
     }

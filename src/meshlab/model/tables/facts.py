@@ -6,9 +6,9 @@ from dataclasses import replace
 from datetime import date, timedelta
 from functools import lru_cache
 
-from meshlab.model.environment.clock import today
-from meshlab.model.parsing import cells
-from meshlab.model.parsing.table import CsvTable, TableRow, raise_problems, table_from_rows
+from meshlab.base.environment.clock import today
+from meshlab.base.parsing import cells
+from meshlab.base.parsing.table import CsvTable, TableRow, raise_problems, table_from_rows
 from meshlab.model.tables.validation import COLUMNS, REQUIRED_COLUMNS, parse_checked
 
 FACT_KINDS = ("versions", "forks", "prices")

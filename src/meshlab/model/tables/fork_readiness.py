@@ -12,7 +12,7 @@ from datetime import UTC, date, datetime
 from typing import Literal
 
 from meshlab.model.components import Workload, is_specified
-from meshlab.model.parsing.image_names import is_open_release
+from meshlab.model.image_names import is_open_release
 from meshlab.model.profiles.clients import get_deployment
 from meshlab.model.profiles.deployment import ChainClient
 from meshlab.model.tables.chain_clients import infer_client
@@ -181,6 +181,8 @@ def assess_image(
 
 
 def _compare(release: Release | None, row: ForkRow) -> Verdict:
+    if release and row.confirmed and release >= row.confirmed:
+        return "ready"
     if release is None or row.minimum is None:
         return "unknown"
     if not release.is_exact and release.numbers == row.minimum.numbers[: len(release.numbers)]:

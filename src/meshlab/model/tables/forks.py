@@ -8,10 +8,10 @@ from dataclasses import dataclass, field, replace
 from datetime import date, datetime, time
 from functools import cache
 
+from meshlab.base.messages.sanitize import format_count
+from meshlab.base.parsing import cells
+from meshlab.base.parsing.table import CsvTable, TableRow, parse_table, raise_problems
 from meshlab.model.data_files import read_bundled_csv
-from meshlab.model.messages.sanitize import format_count
-from meshlab.model.parsing import cells
-from meshlab.model.parsing.table import CsvTable, TableRow, parse_table, raise_problems
 from meshlab.model.profiles import CHAINS, MAIN_NETWORKS
 from meshlab.model.profiles.deployment import MAINNET, PRIVATE_NETWORK
 from meshlab.model.tables.loading import load_clients, load_user_tables
@@ -77,6 +77,7 @@ class ForkRow:
     """The first release of a client that supports a fork; None if it is unknown.
 
     With `is_exclusive`, the first release is unknown, and `minimum` is the last one that is known to lack the fork.
+    Where the first is unknown, `confirmed` is a release that is known to have the fork.
     `checked` is when its source was read, as `parse_checked` returns it.
     """
 
@@ -86,6 +87,7 @@ class ForkRow:
     is_exclusive: bool
     source: str
     checked: str = ""
+    confirmed: Release | None = None
 
 
 def parse_release(tag: str) -> Release | None:
@@ -224,7 +226,19 @@ def _parse_row(row: TableRow, dayfirst: bool | None, source: str) -> ForkRow:
     fork = Fork(fork_time, chain, normalize_network(row["network"]), " ".join(row["fork"].split()), when)
     checked = parse_checked(row["checked"], dayfirst)
     minimum, is_exclusive = _parse_minimum(row["minimum"])
-    return ForkRow(fork, clients[client], minimum, is_exclusive, source, checked)
+    confirmed = _parse_confirmed(row["confirmed"], minimum) if is_exclusive or not minimum else None
+    return ForkRow(fork, clients[client], minimum, is_exclusive, source, checked=checked, confirmed=confirmed)
+
+
+def _parse_confirmed(text: str, last_without_fork: Release | None) -> Release | None:
+    if text.lower() in cells.MISSING:
+        return None
+    release = parse_release(text)
+    if release is None or not release.is_exact or (last_without_fork and release <= last_without_fork):
+        raise ValueError(
+            f"`confirmed` must be a full version that is later than `minimum`; got {text[:60]!r}"
+        )
+    return release
 
 
 def _require_known(column: str, value: str, known: Collection[str]) -> None:

@@ -12,12 +12,12 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import NamedTuple
 
+from meshlab.base.errors import InputError
+from meshlab.base.parsing import YAML_LIMITS, cells, parse_yaml, read_text
+from meshlab.base.parsing.table import CsvTable, parse_table, read_table, table_from_rows
 from meshlab.model.components.offers import Offer
 from meshlab.model.constraints import Labels
 from meshlab.model.data_files import data_file, read_bundled_csv
-from meshlab.model.errors import InputError
-from meshlab.model.parsing import YAML_LIMITS, cells, parse_yaml, read_text
-from meshlab.model.parsing.table import CsvTable, parse_table, read_table, table_from_rows
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.client_plugins import load_plugin_clients
 from meshlab.model.tables.facts import FACT_KINDS, split_facts

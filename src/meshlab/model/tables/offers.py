@@ -9,11 +9,11 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from meshlab.base.messages.suggestions import suggest_names
+from meshlab.base.parsing import cells
+from meshlab.base.parsing.table import CsvTable, TableRow, raise_problems
 from meshlab.model.components import Site
 from meshlab.model.components.offers import Offer
-from meshlab.model.messages.suggestions import suggest_names
-from meshlab.model.parsing import cells
-from meshlab.model.parsing.table import CsvTable, TableRow, raise_problems
 from meshlab.model.spec.schemas.offers import OfferSpec, split_disks
 from meshlab.model.tables.loading import list_table_entries, load_table
 from meshlab.model.tables.validation import COLUMNS, REQUIRED_COLUMNS

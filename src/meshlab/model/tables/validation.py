@@ -9,10 +9,10 @@ from datetime import date
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from meshlab.model.messages.suggestions import suggest_names
-from meshlab.model.parsing import cells
-from meshlab.model.parsing.table import Columns, CsvTable, TableRow, normalize_column_name, raise_problems
-from meshlab.model.units import UNITS
+from meshlab.base.messages.suggestions import suggest_names
+from meshlab.base.parsing import cells
+from meshlab.base.parsing.table import Columns, CsvTable, TableRow, normalize_column_name, raise_problems
+from meshlab.base.units import UNITS
 
 
 @dataclass(frozen=True)
@@ -95,6 +95,7 @@ COLUMNS: dict[str, Columns] = {
         "date": ("time", "since"),
         "client": ("needs",),
         "minimum": ("min", "minimum-version", "lowest"),
+        "confirmed": ("highest",),
         "source": _COMMON_COLUMNS["source"],
         "checked": (),
     },

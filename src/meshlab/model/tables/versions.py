@@ -9,9 +9,9 @@ from __future__ import annotations
 import re
 from functools import cache, lru_cache
 
+from meshlab.base.parsing import cells
+from meshlab.base.parsing.table import CsvTable, TableRow, parse_table, raise_problems
 from meshlab.model.data_files import read_bundled_csv
-from meshlab.model.parsing import cells
-from meshlab.model.parsing.table import CsvTable, TableRow, parse_table, raise_problems
 from meshlab.model.tables.loading import load_clients, load_user_tables
 from meshlab.model.topology import Topology
 

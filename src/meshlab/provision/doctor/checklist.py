@@ -17,7 +17,8 @@ from meshlab.model import MeshlabError, Topology
 from meshlab.provision.doctor.dependencies import check_outside_dependencies
 from meshlab.provision.doctor.first_bring_up import StepStatus
 from meshlab.provision.doctor.machines import check_bare_metal_machine, check_user_volumes
-from meshlab.provision.doctor.versions import check_chain_clients, check_facts
+from meshlab.provision.doctor.safeguards import check_pod_network
+from meshlab.provision.doctor.versions import check_chain_clients, check_facts, check_omni_tunnel
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.state.connections import KUBECONFIG
@@ -184,6 +185,9 @@ def _check_spec(context: OperationContext, builder: PlanBuilder) -> Iterator[Che
     yield check_facts(topology)
     if context.target.real:
         yield from check_chain_clients(topology)
+        if builder.mode == "omni":
+            yield from check_omni_tunnel(topology)
+        yield from check_pod_network(topology)
     yield from filter(None, (check_volume_sizes(builder, machine) for machine in topology.machines))
     for size_result in check_assumed_sizes(topology):
         creates_volumes = context.target.real and not cluster_exists(context)

@@ -10,12 +10,12 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.live.checks import CheckResult
 from meshlab.live.initial_data import REQUEST_TIMEOUT_S
 from meshlab.live.outside_hosts import OutsideHost
 from meshlab.live.registry import is_loopback
 from meshlab.model.chains.replicas import ChainReplica, list_replicas
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.profiles.deployment import OutsideDependency
 from meshlab.provision.manifests.chains import build_stateful_set
 from meshlab.provision.plan.builder import PlanBuilder

@@ -20,6 +20,7 @@ from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.state.backups import describe_outdated_backup
 from meshlab.provision.state.connections import JOIN_TOKEN
 from meshlab.provision.state.workspace import Workspace
+from meshlab.provision.systems import backups
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.images import get_offline_reason
 from meshlab.provision.systems.monitoring import RULES_STEP_PREFIX
@@ -136,8 +137,16 @@ def _assess_omni_account(evidence: Evidence) -> Progress:
 def _assess_backup_store(evidence: Evidence) -> Progress:
     orchestrator = evidence.builder.topology.orchestrator
     if not (orchestrator and orchestrator.backup_every):
-        return Progress("open", "set `orchestrator.backup-every`")
+        return Progress("open", "set `orchestrator.backup-every: 1h`")
     return _summarize(evidence.select("omni.backups"))
+
+
+def _assess_backup_bucket(evidence: Evidence) -> Progress:
+    builder = evidence.builder
+    if builder.topology.backups is None:
+        is_accepted = not backups.describe_missing_backups(builder.topology, builder.mode)
+        return _DONE if is_accepted else Progress("open", "add `backups`")
+    return _DONE if backups.STORE_STEP in builder.completed_steps else _NOT_CHECKED
 
 
 def _assess_images(evidence: Evidence) -> Progress:
@@ -225,7 +234,7 @@ STEPS = (
     BringUpStep(
         "omni-account",
         "Create an Omni service account",
-        format_account_command("Admin"),
+        format_account_command("Operator"),
         _assess_omni_account,
         applies=lambda evidence: evidence.uses_omni,
     ),
@@ -235,6 +244,15 @@ STEPS = (
         "omnictl apply -f backup-store.yaml",
         _assess_backup_store,
         applies=lambda evidence: evidence.uses_omni,
+    ),
+    BringUpStep(
+        "backups",
+        "Name a bucket for the backups",
+        "aws s3 mb s3://BUCKET",
+        _assess_backup_bucket,
+        applies=lambda evidence: bool(
+            backups.list_subjects(evidence.builder.topology, evidence.builder.mode)
+        ),
     ),
     BringUpStep("images", "Publish the images", "docker push IMAGE", _assess_images),
     BringUpStep(
@@ -270,13 +288,6 @@ STEPS = (
         "Get the credentials",
         f"meshlab credentials {_SPEC}{_TARGET} -o credentials",
         _assess_unobserved,
-    ),
-    BringUpStep(
-        "etcd-snapshots",
-        "Schedule etcd snapshots",
-        f"meshlab apply {_SPEC}{_TARGET} --snapshot etcd",
-        _assess_unobserved,
-        applies=lambda evidence: not evidence.uses_omni,
     ),
     BringUpStep("alerts", "Turn on the alerts", f"meshlab apply {_SPEC}{_TARGET}", _assess_alerts),
     BringUpStep(

@@ -19,6 +19,7 @@ from meshlab.provision.systems.talos.calls import (
     explain_unreachable,
     query_version,
 )
+from meshlab.provision.systems.talos.identity import read_fingerprint
 from meshlab.review.compatibility import parse_version
 
 CONTACT_TIMEOUT_S = 10.0
@@ -93,9 +94,9 @@ def _check_fingerprint(context: OperationContext, machine: Machine) -> Iterator[
     fix = "copy the fingerprint on the machine's console (new at each boot) to `fingerprints` in the target file"
     if not expected:
         if context.target.real:
-            yield CheckResult(
-                check_id, "unknown", f"whatever responds at {machine.address} receives cluster keys", fix
-            )
+            seen = read_fingerprint(context, machine.address)
+            detail = f"{machine.address} has the fingerprint {seen}: compare it with the console"
+            yield CheckResult(check_id, "unknown", detail, fix)
         return
     try:
         with context.connections.talos(

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass
 
+from meshlab.base.messages.suggestions import suggest_names
 from meshlab.live.checks import CheckResult
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, InputError, Topology
-from meshlab.model.messages.suggestions import suggest_names
 from meshlab.provision.doctor.checklist import Checklist, check_plan, cluster_exists
 from meshlab.provision.doctor.versions import FACTS_CHECK
 from meshlab.provision.plan.destruction import Destroys

@@ -1,16 +1,16 @@
-"""Checks that the version table and the spec's blockchain clients are current."""
+"""Checks that the version table and the spec's versions are current."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
+from meshlab.base.environment.clock import today
 from meshlab.live.checks import CheckResult
 from meshlab.model import Topology
-from meshlab.model.environment.clock import today
 from meshlab.model.tables.fork_readiness import assess_workloads
 from meshlab.review.compatibility import parse_image
 from meshlab.review.facts import check_facts_expired
-from meshlab.review.versions import report_readiness
+from meshlab.review.versions import check_firewall_blocks_omni_tunnel, report_readiness
 
 FACTS_CHECK = "version.table"
 
@@ -20,6 +20,15 @@ def check_facts(topology: Topology) -> CheckResult:
     for finding in check_facts_expired(topology):
         return CheckResult(FACTS_CHECK, "unknown", finding.message, finding.fix)
     return CheckResult(FACTS_CHECK, "pass", "no version, fork or price has expired")
+
+
+def check_omni_tunnel(topology: Topology) -> Iterator[CheckResult]:
+    """Fail if the machines' first config would cut them off from an Omni that uses its gRPC tunnel."""
+    accepted = {risk.rule for risk in topology.accepted_risks}
+    for finding in check_firewall_blocks_omni_tunnel(topology):
+        if finding.rule not in accepted:
+            fix = f"{finding.fix} If no machine uses the tunnel, list `{finding.rule}` under `accepted-risks`"
+            yield CheckResult("version.omni-tunnel", "fail", finding.message, fix)
 
 
 def check_chain_clients(topology: Topology) -> Iterator[CheckResult]:

@@ -1,233 +1,156 @@
-"""Compare an export with the earlier one in its folder, which stands in for the cluster.
+"""Read the earlier export in a folder, which stands in for the running cluster.
 
-The earlier objects supply the names of replicas and Services and the claim sizes of releases before 0.7, and show the
-changes that no controller can make. They may never have been applied, so `prepare` checks the cluster itself.
+Its "base" is the spec that it came from. Releases before 0.8 stored neither a base nor a record. The user then states
+the base once, and the record is derived from it and from the folder's files.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 
-from meshlab.model import InputError, Topology, Workload
-from meshlab.model.messages.sanitize import join_names
-from meshlab.model.parsing import read_text, strip_positions
-from meshlab.model.parsing.coercion import dig
-from meshlab.model.parsing.yaml_text import parse_yaml_documents
-from meshlab.model.platform.chain_names import name_replicas
-from meshlab.model.profiles.deployment import PLACEHOLDER_SIZE, SERVICE_LABEL
-from meshlab.model.units import parse_kubernetes_quantity
-from meshlab.provision.manifests import vault
-from meshlab.provision.manifests.gitops import keep_template_sizes
+from meshlab.base.parsing import read_text, strip_positions
+from meshlab.base.parsing.yaml_text import parse_yaml_documents
+from meshlab.live.target import Target
+from meshlab.model import InputError, Topology
+from meshlab.model.spec.load import with_earlier_defaults
+from meshlab.provision.export.base_spec import load_base
+from meshlab.provision.export.files import KUBERNETES_FILE, README_FILE, ExportContent, build_export
+from meshlab.provision.export.haproxy import HAPROXY_FILE, read_listeners
+from meshlab.provision.export.readme import format_title
+from meshlab.provision.export.record import RECORD_FILE, UNMARKED, ExportRecord
 from meshlab.provision.manifests.vault import Manifest
-from meshlab.provision.plan.builder import CannotPlan
-from meshlab.provision.systems.chains.running import DeployedChains, DeployedReplica, parse_chains
-from meshlab.provision.systems.kubernetes.objects import format_path
-from meshlab.provision.systems.vault.images import ServerImage, require_compatible_image
+from meshlab.provision.modelled.change import get_default_mode
+from meshlab.provision.plan.builder import CannotPlan, Mode
+from meshlab.provision.systems.chains.running import parse_chains
+from meshlab.provision.systems.omni.exporting import OMNI_TEMPLATE_FILE
+
+INDEX_FILE = ".meshlab-export.json"
+"""The digest of each generated file, by name."""
 
 
-def read_exported_objects(path: Path) -> list[Manifest]:
-    """Return the manifests of an earlier export; none if there is no such file.
+@dataclass(frozen=True)
+class EarlierExport:
+    """What a new export follows.
+
+    Attributes
+    ----------
+    is_stated
+        Whether the user named the `base`.
+    runs_objects
+        Whether the cluster runs the objects of the `content`. It may not if the user replaces the stored base.
+    """
+
+    base: Topology
+    content: ExportContent
+    is_stated: bool
+    runs_objects: bool = True
+
+    @property
+    def mode(self) -> Mode:
+        return self.content.record.mode or get_default_mode(self.base)
+
+
+def read_earlier_export(
+    folder: Path, topology: Topology, stated_base: Topology | None, mode: Mode | None
+) -> EarlierExport | None:
+    """Return what the export of `topology` to a folder follows; None for a new cluster.
 
     Raises
     ------
     InputError
-        The file cannot be read. Overwriting it could then rename a replica.
+        The earlier export cannot be read, or its base is neither stored nor stated.
     """
+    if (folder / RECORD_FILE).exists():
+        record = ExportRecord.parse(read_text(folder / RECORD_FILE), folder / RECORD_FILE)
+        content = _read_content(folder, record)
+        if stated_base is None:
+            return EarlierExport(load_base(folder, topology), content, is_stated=False)
+        if stated_base.versions.unstated:
+            stated_base = stated_base.keep_versions(load_base(folder, topology).versions)
+        content = _with_stated_base(content, stated_base, mode)
+        return EarlierExport(stated_base, content, is_stated=True, runs_objects=False)
+
+    has_export = holds_export(folder)
+    if stated_base is None and has_export:
+        raise InputError.single(
+            folder,
+            "this export does not record the spec that it came from, so the change cannot be checked",
+            "pass that spec once, with --against. It needs the patches and files that it had then, so take it from a"
+            " copy of that commit, such as `git worktree add --detach ../base HEAD` makes",
+        )
+    if stated_base is None:
+        return None
+    if has_export:
+        stated_base = with_earlier_defaults(stated_base)
+        return EarlierExport(stated_base, _derive_content(folder, stated_base), is_stated=True)
+    if unstated := stated_base.versions.unstated:
+        raise InputError.single(
+            "--against",
+            f"that spec has no `versions.{unstated[0]}`, and no earlier export says which version the cluster runs",
+            "state the cluster's versions of Talos and Kubernetes in it",
+        )
+    content = build_export(stated_base, Target.live(), mode)
+    content = replace(content, record=content.record.with_templates([UNMARKED]))
+    return EarlierExport(stated_base, content, is_stated=True)
+
+
+def holds_export(folder: Path) -> bool:
+    """Return whether any release has exported to a folder. The first ones wrote no index or README."""
+    if (folder / INDEX_FILE).exists() or read_if_present(folder / README_FILE).startswith(format_title("")):
+        return True
+    with suppress(InputError):
+        return bool(parse_chains(_read_objects(folder / KUBERNETES_FILE)).replicas)
+    return False
+
+
+def read_if_present(path: Path) -> str:
+    """Return a file's text, whichever line ends Git gave it; empty if there is no such file."""
+    return path.read_text(encoding="utf-8-sig", errors="replace") if path.is_file() else ""
+
+
+def _read_content(folder: Path, record: ExportRecord) -> ExportContent:
+    """Of the other files, a new export reads only Omni's."""
+    files = {path.name: read_if_present(path) for path in sorted(folder.glob("omni-*.yaml"))}
+    return ExportContent(files, _read_objects(folder / KUBERNETES_FILE), record)
+
+
+def _derive_content(folder: Path, base: Topology) -> ExportContent:
+    """Read an export that has no record."""
+    is_omni = (folder / OMNI_TEMPLATE_FILE).exists() or not (folder / "talos").is_dir()
+    record = ExportRecord(
+        mode="omni" if is_omni else "direct",
+        layout_version=base.versions.talos if is_omni else "",
+        listeners=read_listeners(base, read_if_present(folder / HAPROXY_FILE)),
+    )
+    content = _read_content(folder, record)
+    return replace(content, record=record.with_objects(content.objects))
+
+
+def _with_stated_base(content: ExportContent, base: Topology, mode: Mode | None) -> ExportContent:
+    """Return the content with the mode of a cluster that runs this base, and the pod templates that it may have."""
+    stored_mode = content.record.mode if base.orchestrator else None
+    record = replace(content.record, mode=mode or stored_mode).with_templates([UNMARKED])
+    with suppress(CannotPlan):  # No cluster runs the export of a spec that cannot be exported.
+        record = record.with_templates(
+            build_export(base, Target.live(), record.mode, content).record.templates
+        )
+    return replace(content, record=record)
+
+
+def _read_objects(path: Path) -> tuple[Manifest, ...]:
+    """Return the manifests of an export; none if the file was deleted."""
     if not path.exists():
-        return []
-    hint = "it has the names of the chain replicas: restore it, or set `replica-names` and delete it"
+        return ()
+    hint = "restore it from Git, or delete it"
     try:
         documents = parse_yaml_documents(read_text(path, hint=hint), str(path))
-        objects = [strip_positions(item) for item in documents if item]
-        if objects and all(replica.machine for replica in parse_chains(objects).replicas):
+        objects = tuple(strip_positions(item) for item in documents if item)
+        if all(replica.machine for replica in parse_chains(objects).replicas):
             return objects
     except InputError as error:
         raise InputError(replace(problem, hint=hint) for problem in error.problems) from None
     except AttributeError, KeyError, TypeError:
         pass
     raise InputError.single(str(path), "not the manifests of an earlier export", hint)
-
-
-def with_exported_names(topology: Topology, exported: DeployedChains) -> Topology:
-    """Return the topology with the names that its replicas have in an earlier export."""
-
-    def rename(workload: Workload) -> Workload:
-        names = exported.name_replicas(workload)
-        if names == name_replicas(workload):
-            return workload
-        return replace(workload, replica_names=tuple(names.items()))
-
-    components = tuple(
-        rename(component) if isinstance(component, Workload) and component.is_blockchain else component
-        for component in topology
-    )
-    return replace(topology, components=components)
-
-
-def follow_earlier(objects: Sequence[Manifest], earlier: Sequence[Manifest]) -> list[Manifest]:
-    """Return the objects with the claim sizes that cannot change.
-
-    Raises
-    ------
-    CannotPlan
-        Applying them would change an immutable field, or stop a Service.
-    """
-    earlier_by_name = {_describe(item): item for item in earlier}
-    followed = []
-    for item in objects:
-        old = earlier_by_name.get(_describe(item))
-        if old and item["kind"] == "StatefulSet":
-            followed.append(_follow_stateful_set(item, old))
-        elif old and item["kind"] == "PersistentVolumeClaim":
-            followed.append(item | {"spec": old["spec"]})
-        else:
-            followed.append(item)
-    _require_members(parse_chains(objects), parse_chains(earlier))
-    _require_same_seal(objects, earlier)
-    return followed
-
-
-def _describe(item: Manifest) -> str:
-    return f"{item['kind']} {format_path(item)}"
-
-
-def _follow_stateful_set(item: Manifest, old: Manifest) -> Manifest:
-    """Only Vault's has several pods, or claim templates that come and go."""
-    followed = keep_template_sizes(item, old)
-    if followed["spec"]["volumeClaimTemplates"] != old["spec"].get("volumeClaimTemplates"):
-        raise CannotPlan(
-            f"{_describe(item)}: Kubernetes refuses to add or remove a claim template. Restore its volumes in the"
-            " spec. Or export to an empty directory, whose README has the command that recreates the StatefulSet"
-        )
-    count, old_count = item["spec"]["replicas"], old["spec"].get("replicas", 1)
-    if count <= old_count // 2:
-        raise CannotPlan(
-            f"{_describe(item)} would keep {count} of its {old_count} voters, which is no quorum. First remove the"
-            " others with `operator raft remove-peer`, then export to an empty directory"
-        )
-    return followed
-
-
-def _require_same_seal(objects: Sequence[Manifest], earlier: Sequence[Manifest]) -> None:
-    new, old = vault.find_seal(objects), vault.find_seal(earlier)
-    if new and old and new != old:
-        raise CannotPlan(
-            f"Vault's seal would change from {old} to {new}, which leaves each restarted pod sealed. Restore `seal`."
-            " To migrate, stop the controller, adopt the cluster and run `meshlab apply --migrate-seal`. After that,"
-            " or if Vault was never initialized, export to an empty directory"
-        )
-
-
-def _require_members(new: DeployedChains, old: DeployedChains) -> None:
-    for service in new.services:
-        name = service["metadata"]["name"]
-        if old.list_members(name) and not any(_can_select(new, name, replica) for replica in old.replicas):
-            raise CannotPlan(
-                f"Service {name} would select none of the replicas that run. Restore its workload's network,"
-                " mode and `expose`, and add a workload on other machines. If the earlier export was never applied, or"
-                " you accept the outage, export to an empty directory"
-            )
-
-
-def _can_select(new: DeployedChains, service: str, running: DeployedReplica) -> bool:
-    """A pod keeps its labels until it restarts. `prepare` adds those that a pod of the new export lacks."""
-    selector = new.get_selector(service)
-    stays = any(member.name == running.name for member in new.list_members(service))
-    labels = {**selector, **running.labels} if stays else running.labels
-    return selector.items() <= labels.items()
-
-
-def describe_name_risks(topology: Topology, exported: DeployedChains) -> Iterator[str]:
-    """Yield the `replica-names` that the spec lacks."""
-    chains = [workload for workload in topology.workloads if workload.is_blockchain and workload.machines]
-    for workload in chains:
-        names = exported.name_replicas(workload)
-        if not workload.replica_names or names != name_replicas(workload):
-            mapping = ", ".join(f"{machine}: {name}" for machine, name in names.items())
-            yield (
-                f"{workload.name}: set `replica-names: {{{mapping}}}` in the spec. Without it, an export to another"
-                " directory renames these replicas when `machines` changes"
-            )
-
-
-def describe_changes(objects: Sequence[Manifest], earlier: Sequence[Manifest]) -> Iterator[str]:
-    """Yield what the operator must know or do, beyond the README's routine."""
-    new, old = parse_chains(objects), parse_chains(earlier)
-    for replica in old.replicas:
-        successor = new.get(replica.name)
-        if successor is None:
-            yield (
-                f"{replica.name} on {replica.machine} is no longer exported, and keeps running. Before you"
-                f" reconfigure its machine, run `sh operate.sh retire {replica.name}`. If its successor needs the same"
-                " server, add --allow-outage, because the command would wait for it"
-            )
-        elif successor.programs != replica.programs or successor.data != replica.data:
-            yield (
-                f"{replica.name} gets another client, network or history, and may prune its data or fail on it when"
-                " it restarts. `prepare` refuses that: add a workload on other machines instead"
-            )
-        elif SERVICE_LABEL not in replica.labels:
-            yield f"{replica.name} leaves its Service unless you run `sh operate.sh prepare` before you commit"
-    yield from _describe_service_changes(new, old)
-    yield from _describe_volume_changes(objects, earlier)
-    yield from _describe_vault_change(objects, earlier)
-
-    templates = (template for item in objects for template in dig(item, "spec", "volumeClaimTemplates") or ())
-    sizes = {dig(template, "spec", "resources", "requests", "storage") for template in templates}
-    if sizes - {PLACEHOLDER_SIZE}:
-        yield (
-            "the claim templates keep the sizes of an earlier release, so keep exporting to this directory."
-            " docs/gitops.md says how to become independent of it"
-        )
-
-
-def _describe_service_changes(new: DeployedChains, old: DeployedChains) -> Iterator[str]:
-    for service in old.services:
-        name = service["metadata"]["name"]
-        if not new.get_service(name):
-            yield f"Service {name} is no longer exported, so a controller deletes it. Move its clients first"
-        elif lost := [item.name for item in old.list_members(name) if not _can_select(new, name, item)]:
-            members = new.list_members(name)
-            yield (
-                f"Service {name} loses {join_names(lost)}, and then serves {members[0].data} from"
-                f" {join_names([item.name for item in members])}. `prepare` refuses that without --allow-outage"
-            )
-
-
-def _describe_volume_changes(objects: Sequence[Manifest], earlier: Sequence[Manifest]) -> Iterator[str]:
-    new, old = _index_capacities(objects), _index_capacities(earlier)
-    if smaller := [name for name, size in new.items() if size < old.get(name, size)]:
-        yield f"a smaller size for {join_names(smaller)} frees no space: Talos never shrinks a partition or its data"
-    if larger := [name for name, size in new.items() if size > old.get(name, size)]:
-        yield (
-            f"a larger size for {join_names(larger)} resizes no partition, so check that each is large enough. The"
-            " machines' configs may now have other sizes, also for EPHEMERAL, which only new partitions get"
-        )
-
-
-def _index_capacities(objects: Sequence[Manifest]) -> dict[str, float]:
-    return {
-        item["metadata"]["name"]: parse_kubernetes_quantity(dig(item, "spec", "capacity", "storage")) or 0.0
-        for item in objects
-        if item["kind"] == "PersistentVolume"
-    }
-
-
-def find_vault_image(objects: Sequence[Manifest]) -> ServerImage | None:
-    """Return the image of Vault's servers; None if the objects have no Vault."""
-    for item in objects:
-        if (item["kind"], item["metadata"].get("namespace")) == ("StatefulSet", vault.NAMESPACE):
-            return ServerImage.from_pod(item["spec"]["template"])
-    return None
-
-
-def _describe_vault_change(objects: Sequence[Manifest], earlier: Sequence[Manifest]) -> Iterator[str]:
-    """It is no refusal, because the earlier image may never have started."""
-    new, old = find_vault_image(objects), find_vault_image(earlier)
-    try:
-        if new and old:
-            require_compatible_image(new, [old])
-    except CannotPlan as error:
-        yield str(error)

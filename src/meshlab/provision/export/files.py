@@ -4,25 +4,25 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from urllib.parse import urlsplit
+from dataclasses import dataclass, field, replace
 
 from meshlab.live import yaml_text
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.model.masking.text import mask_text
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.export.block_scalars import unfold_strings
-from meshlab.provision.export.earlier import follow_earlier
-from meshlab.provision.export.haproxy import export_haproxy_files
+from meshlab.provision.export.haproxy import assign_listeners, export_haproxy_files
 from meshlab.provision.export.readme import render_readme
+from meshlab.provision.export.record import ExportRecord
 from meshlab.provision.export.script import SCRIPT_FILE, render_script
-from meshlab.provision.manifests.gitops import adapt_for_controller
-from meshlab.provision.manifests.monitoring import RULES_FILE
+from meshlab.provision.manifests.gitops import adapt_for_controller, keep_template_sizes
+from meshlab.provision.manifests.monitoring import RULES_FILE, MonitoredCluster
 from meshlab.provision.manifests.vault import Manifest
-from meshlab.provision.plan.builder import CannotPlan, Mode, PlanBuilder
+from meshlab.provision.plan.builder import Mode, PlanBuilder
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.chains.running import parse_chains
 from meshlab.provision.systems.exported import Export
+from meshlab.provision.systems.kubernetes.objects import format_path
 from meshlab.provision.systems.monitoring import find_monitored_cluster
 from meshlab.provision.systems.operations import OPERATIONS, create_operation
 
@@ -38,6 +38,7 @@ _IGNORED = """\
 /secrets.yaml
 /talosconfig
 /*.config.yaml
+/*.local.yaml
 """
 _KUSTOMIZATION = f"""\
 # It keeps Flux and Argo CD from reading the other files. meshlab never overwrites it, so you can add to it.
@@ -46,80 +47,100 @@ kind: Kustomization
 resources:
 - {KUBERNETES_FILE}
 """
-_SCRAPE_HEADER = "# For a Prometheus that runs in the cluster. It reaches the pods by their DNS names.\n"
+_SCRAPE_HEADER = (
+    "# For a Prometheus that runs in the cluster. It reaches the pods by their DNS names.\n"
+    "# For the kubelets, its service account must be allowed to get nodes/metrics.\n"
+)
 _OPERATOR_HEADER = "# For the Prometheus Operator, instead of the other two files: kubectl apply -f FILE.\n"
 
 
-def export_files(
-    topology: Topology, target: Target, mode: Mode | None = None, earlier: Sequence[Manifest] = ()
-) -> dict[str, str]:
-    """Return file contents by name. No live system is contacted, and the files contain no secrets.
+@dataclass(frozen=True)
+class ExportContent:
+    """The text of an export's files by name, its Kubernetes objects, and what the next export must keep.
 
-    `README.md` has the commands that go with them, and names every difference from an apply. `earlier` are the
-    Kubernetes objects of the export that this one replaces.
+    `unencrypted_volumes` are those that `disk-encryption` cannot cover, each as its machine and its name.
+    """
+
+    files: dict[str, str] = field(default_factory=dict)
+    objects: tuple[Manifest, ...] = ()
+    record: ExportRecord = ExportRecord()
+    unencrypted_volumes: tuple[tuple[str, str], ...] = ()
+
+
+def build_export(
+    topology: Topology, target: Target, mode: Mode | None = None, earlier: ExportContent = ExportContent()
+) -> ExportContent:
+    """Return the export of a spec. No live system is contacted, and the files contain no secrets.
+
+    `README.md` has the commands that go with them, and names every difference from an apply. `earlier` is the
+    export that this one replaces.
 
     Raises
     ------
     CannotPlan
-        The design cannot be provisioned, has a secret, or cannot follow the `earlier` objects.
+        The design cannot be provisioned, or has a secret.
     """
-    _require_public_urls(topology)
-    _require_public_arguments(topology)
-    chains = parse_chains(earlier)
+    record = earlier.record
+    topology = record.name_replicas(topology)
+    layout_version = record.layout_version or topology.versions.talos
     plan = plan_bringup(
-        topology, target, mode, fresh=True, compare_live=False, for_export=True, exported=chains
+        topology,
+        target,
+        mode,
+        fresh=True,
+        compare_live=False,
+        exported=parse_chains(earlier.objects),
+        created_with=layout_version,
     )
-    export = Export(topology, plan)
+    export = Export(topology, plan, earlier.files, record.config_contract)
     for step in plan:
         if step.intent == "ensure":
             create_operation(step).export(export)
-    objects = follow_earlier(adapt_for_controller(export.objects), earlier)
+    objects = _keep_claims(adapt_for_controller(export.objects), earlier.objects)
+    record = replace(
+        record.with_objects(objects),
+        mode="omni" if plan.mode == "omni" else "direct",
+        layout_version=layout_version if plan.mode == "omni" else "",
+        listeners=assign_listeners(topology, record.listeners),
+    )
 
     files = {TERRAFORM_FILE: json.dumps(export.terraform, indent=2) + "\n"} if export.terraform else {}
     files |= export.files
-    files |= _export_prometheus_files(topology, target)
-    files |= export_haproxy_files(topology)
+    monitored = find_monitored_cluster(PlanBuilder(topology, target))
+    if monitored:
+        files |= _export_prometheus_files(monitored)
+    files |= export_haproxy_files(topology, record.listeners)
     files[KUBERNETES_FILE] = yaml_text.dump_all(objects)
     files[KUSTOMIZATION_FILE] = _KUSTOMIZATION
     files[IGNORE_FILE] = _IGNORED
-    files[SCRIPT_FILE] = render_script(export, objects)
+    files[SCRIPT_FILE] = render_script(export, objects, record.templates, monitored)
     files[README_FILE] = render_readme(export)
-    return {name: unfold_strings(text) if name.endswith(".yaml") else text for name, text in files.items()}
+    files = {name: unfold_strings(text) if name.endswith(".yaml") else text for name, text in files.items()}
+    return ExportContent(files, tuple(objects), record, tuple(export.unencrypted_volumes))
 
 
-def _require_public_urls(topology: Topology) -> None:
-    """Any part of a query can be a signature."""
-    for workload in topology.workloads:
-        url = urlsplit(workload.initial_data.url if workload.initial_data else "")
-        if "@" in url.netloc or url.query:
-            raise CannotPlan(
-                f"{workload.name}: the URL of `initial-data` has a login or a query, which must not be in Git."
-                " Serve the archive at a URL without either, such as on your own network, or remove `initial-data`"
-            )
+def _keep_claims(objects: Sequence[Manifest], earlier: Sequence[Manifest]) -> list[Manifest]:
+    """Return the objects with the claim sizes of the earlier ones. These are immutable, and were real before 0.7."""
+    earlier_by_path = {(item["kind"], format_path(item)): item for item in earlier}
+    kept = []
+    for item in objects:
+        old = earlier_by_path.get((item["kind"], format_path(item)))
+        if old and item["kind"] == "StatefulSet":
+            kept.append(keep_template_sizes(item, old))
+        elif old and item["kind"] == "PersistentVolumeClaim":
+            kept.append(item | {"spec": old["spec"]})
+        else:
+            kept.append(item)
+    return kept
 
 
-def _require_public_arguments(topology: Topology) -> None:
-    """An absolute path only names the file that holds a secret."""
-    for workload in topology.workloads:
-        for option, setting in (*workload.args, *workload.consensus_args):
-            values = setting if isinstance(setting, tuple) else (setting,)
-            texts = [value for value in values if isinstance(value, str) and not value.startswith("/")]
-            arguments = [f"{option}={text}" for text in texts]
-            if any(mask_text(argument) != argument for argument in arguments):
-                raise CannotPlan(
-                    f"{workload.name}: the argument {option} seems to hold a secret, which must not be in Git. Remove"
-                    " it, or use an address that needs no login, such as a proxy on your own network"
-                )
-
-
-def _export_prometheus_files(topology: Topology, target: Target) -> dict[str, str]:
+def _export_prometheus_files(cluster: MonitoredCluster) -> dict[str, str]:
     """The operator's objects are not in `KUBERNETES_FILE`, because kubectl would fail without their CRDs."""
-    if not (cluster := find_monitored_cluster(PlanBuilder(topology, target))):
-        return {}
+    objects = [*cluster.build_kubelet_access(), *cluster.build_operator_objects()]
     return {
         f"prometheus/{RULES_FILE}": yaml_text.dump(cluster.build_rules()),
         "prometheus/scrape.yaml": _SCRAPE_HEADER + yaml_text.dump(cluster.build_scrape_config()),
-        "prometheus/operator.yaml": _OPERATOR_HEADER + yaml_text.dump_all(cluster.build_operator_objects()),
+        "prometheus/operator.yaml": _OPERATOR_HEADER + yaml_text.dump_all(objects),
     }
 
 

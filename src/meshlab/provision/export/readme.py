@@ -5,6 +5,7 @@ from __future__ import annotations
 import textwrap
 from collections.abc import Iterable
 
+from meshlab.provision.doctor.safeguards import explain_missing_safeguards
 from meshlab.provision.manifests import vault
 from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.systems.exported import Export
@@ -15,7 +16,7 @@ _INTRODUCTION = (
     " Edit the spec instead of these files. The manual's page is gitops.md."
 )
 _ROUTINE = (
-    "# Before you commit: create the missing Secrets, and check the running replicas.",
+    "# Before you commit: create the missing Secrets, and check that the cluster runs this folder.",
     "sh operate.sh prepare",
     "# Commit the folder for Flux or Argo CD, or apply it. That stops no pod, and deletes no replica or volume.",
     "kubectl apply --kustomize=.",
@@ -23,8 +24,11 @@ _ROUTINE = (
     "sh operate.sh restart",
 )
 _TAKE_OVER = (
-    "# `meshlab apply` or a release before 0.7 made it, or Vault gets another volume. Its pods keep running.",
+    "# `meshlab apply` or a release before 0.7 made it. Its pods keep running.",
     "kubectl delete statefulset NAME --namespace=NAMESPACE --cascade=orphan",
+    "# Flux creates it again. Argo CD gives up a failed sync after its retries, so wait for that and start another:",
+    "argocd app wait APPLICATION --operation",
+    "argocd app sync APPLICATION --resource apps:StatefulSet:NAMESPACE/NAME",
 )
 _RENEWAL = (
     f"kubectl delete secret {vault.TLS_SECRET} --namespace={vault.NAMESPACE} && sh operate.sh prepare",
@@ -41,10 +45,12 @@ def render_readme(export: Export) -> str:
     """Return the README. A step that neither a file nor a command covers is listed, so none is left out silently."""
     redactions = [f"# Warning: {warning}." for warning in describe_redacted_files(export.files)]
     commands = {
-        "Create the cluster": [*redactions, *export.commands],
+        "Create the cluster": [*_list_refusals(export), *redactions, *export.commands],
         "Change a running machine": export.change_commands,
+        "Prepare the backups": export.backup_commands,
         "Deploy the workloads, and each change": _ROUTINE,
         "Start Vault, once its pods run": export.vault_start_commands,
+        "Check that the backups work": export.backup_check_commands,
         "Renew Vault's certificate, within a year": _RENEWAL if export.vault_start_commands else (),
         "If Kubernetes refuses a StatefulSet's claim templates": _TAKE_OVER,
     }
@@ -61,6 +67,13 @@ def render_readme(export: Export) -> str:
         if lines:
             parts += [f"## {heading}", textwrap.indent(_join_distinct(lines), "- ")]
     return "\n\n".join(parts) + "\n"
+
+
+def _list_refusals(export: Export) -> list[str]:
+    """Return comments that say what `operate.sh` will refuse, before the commands have created anything."""
+    reasons = explain_missing_safeguards(export.topology, export.plan.mode)
+    heading = "Correct the spec first, because operate.sh refuses this as a new cluster:"
+    return [f"# {line}" for line in "\n".join([heading, *reasons]).splitlines()] if reasons else []
 
 
 def _join_distinct(lines: Iterable[str]) -> str:

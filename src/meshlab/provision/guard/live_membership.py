@@ -13,10 +13,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
+from meshlab.importers.snapshot import Outcome, Record
 from meshlab.live.errors import NoRouteError
 from meshlab.live.target import Target
 from meshlab.model import RaftGroup, Topology
-from meshlab.model.snapshot import Outcome, Record
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import RaftMembers, VoterPlacement, list_guarded_groups
 from meshlab.provision.guard.rule import GuardVerdict

@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
+from meshlab.base.messages.sanitize import join_names
 from meshlab.model import RaftGroup, Topology
-from meshlab.model.messages.sanitize import join_names
 from meshlab.provision.guard.membership import (
     RaftMembers,
     VoterPlacement,

@@ -12,9 +12,9 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any, Literal
 
+from meshlab.base.messages.sanitize import join_names, join_truncated
 from meshlab.model import MeshlabError
 from meshlab.model.health.forks import assume_upgraded
-from meshlab.model.messages.sanitize import join_names, join_truncated
 from meshlab.provision.guard.membership import RaftMembers, VoterPlacement, get_disrupted_components
 from meshlab.provision.guard.quorum_impact import QuorumImpact
 from meshlab.provision.guard.risk import QuorumMargin
@@ -166,7 +166,7 @@ def _describe_outages(impact: QuorumImpact, stopped_voters: Collection[str]) -> 
 
 
 def _describe_consequences(membership: VoterPlacement, down_names: set[str]) -> str:
-    from meshlab.simulate import compute_steady_state
+    from meshlab.simulate.run.steady_state import compute_steady_state
 
     topology = assume_upgraded(membership.topology)
     states = compute_steady_state(topology, {name for name in down_names if name in topology})

@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.parsing.coercion import dig
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.parsing.coercion import dig
 from meshlab.model.profiles import CHAINS
 from meshlab.provision.plan.data_loss import CHAIN_DATA
 from meshlab.provision.systems.chains.running import DeployedChains, fetch_chains

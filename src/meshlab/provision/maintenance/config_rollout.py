@@ -15,7 +15,6 @@ from typing import Any
 from meshlab.live.talos.setting_effects import SettingEffect
 from meshlab.model import Machine, State
 from meshlab.model.components.settings import ETCD_METRICS_FLAGS
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.provision.compare import is_wait_step
 from meshlab.provision.maintenance.rejoin_waits import (
     add_drain_step,
@@ -24,6 +23,7 @@ from meshlab.provision.maintenance.rejoin_waits import (
     add_uncordon_step,
     add_workload_baseline,
     explain_skipped_drain,
+    has_chain_replica,
 )
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
@@ -40,6 +40,7 @@ from meshlab.provision.systems.kubernetes.draining import DrainNode
 from meshlab.provision.systems.kubernetes.readiness import WorkloadsRecovered
 from meshlab.provision.systems.kubernetes.restarts import ComponentsRestarted
 from meshlab.provision.systems.omni.clusters import SyncOmniCluster
+from meshlab.provision.systems.omni.interruptions import needs_turn
 from meshlab.provision.systems.omni.reconfiguring import ReconfigureMachine
 from meshlab.provision.systems.outcome import Found
 from meshlab.provision.systems.talos.config_drift import applies_in_place, changes_network, needs_boot_test
@@ -57,16 +58,10 @@ _SATISFIED = (Action.UNCHANGED, Action.ADOPT)
 _RECOVERY_REASON = "runs if the config change has made it necessary"
 _OMNI_STEP = "omni/cluster"
 _OMNI_CREDENTIAL_STEPS = ("omni/talosconfig", "omni/kubeconfig")
-_OMNI_ROLLOUT_CAUTION = (
-    "Omni rolls out config changes itself (--omni-rollout): pods are not drained, no boot is tested, and a failing"
-    " component does not stop it. Afterwards, `--reboot` one machine as a test. New advertised subnets for etcd can"
-    " cost its quorum until every control-plane node has rebooted"
-)
 _NO_TRIAL_CAUTION = (
     "Omni has no try mode, so a machine that loses its network must be repaired at its console"
 )
 _UNCHECKED_CAUTION = "config changes that can interrupt running machines are left for the next `apply`"
-_USER_PATCH_SUFFIX = "-user-meshlab"
 
 
 @dataclass(frozen=True)
@@ -83,30 +78,24 @@ class Rollout:
     """The config steps of the machines that are not configured yet."""
     unchecked: frozenset[str] = frozenset()
     """The config steps whose differences are unknown, and which therefore have no turn."""
-    by_omni: bool = False
-    """Whether the user has left the rollout to Omni."""
 
 
-def find_rollout(plan: Plan, *, omni_rollout: bool = False) -> Rollout | None:
+def find_rollout(plan: Plan) -> Rollout | None:
     """Return the rollout that a compared bring-up needs; None if no config changes or the plan has one.
 
     Raises
     ------
     CannotPlan
         The edits would upgrade or wipe running machines, or a machine could not boot or mount a volume with its
-        new config. Or Omni cannot change one machine at a time, and `omni_rollout` does not accept that.
+        new config.
     """
     all_edits = [edit for edits in plan.edits.values() for edit in edits]
     if problems := (*describe_implicit_upgrades(all_edits), *list_impossible(all_edits)):
         others = f" ({len(problems) - 1} more; `meshlab drift` lists them)" if len(problems) > 1 else ""
         raise CannotPlan(f"{problems[0]}{others}")
-    if omni_rollout and plan.mode != "omni":
-        raise CannotPlan(f"{plan.cluster} is not managed through Omni: remove --omni-rollout")
     if _has_rollout(plan):
         return None
     healthy = plan.actions.get("kubernetes/nodes") in _SATISFIED
-    if omni_rollout:
-        return Rollout({}, healthy, by_omni=True)
     return _find_omni_rollout(plan, healthy) if plan.mode == "omni" else _find_direct_rollout(plan, healthy)
 
 
@@ -119,7 +108,7 @@ def _has_rollout(plan: Plan) -> bool:
             operation = step.read_operation()
             if isinstance(operation, ApplyConfiguration | SyncOmniCluster) and operation.unchecked:
                 return True
-    return is_left_to_omni(plan)
+    return False
 
 
 def _is_turn(step: Step) -> bool:
@@ -151,28 +140,11 @@ def _find_omni_rollout(plan: Plan, healthy: bool) -> Rollout | None:
         return Rollout({}, healthy, unchecked=frozenset({_OMNI_STEP}))
     edits: dict[str, list[FieldDiff]] = {}
     for edit in plan.edits.get(_OMNI_STEP, ()):
-        if len(edit.machines) > 1:
-            raise CannotPlan(_explain_shared_patch(edit))
         for name in edit.machines:
             edits.setdefault(name, []).append(edit)
-    return Rollout(edits, healthy) if edits else None
-
-
-def _explain_shared_patch(edit: FieldDiff) -> str:
-    """The option comes first, because `check` cuts a long message. A patch cannot replace a key of the spec."""
-    advice = "To accept that, use `--omni-rollout` (Python: omni_rollout=True)"
-    if _USER_PATCH_SUFFIX in edit.path:
-        advice += ". To change one machine at a time, undo the edit and put it in a new patch at the end of `patches`"
-    return (
-        f"{join_truncated(edit.machines, 3)} share a patch in Omni, which would change them all without a drain or a"
-        f" test on one first. {advice}. The difference: {edit}"
-    )
-
-
-def is_left_to_omni(plan: Plan) -> bool:
-    """Return whether a plan was made with `omni_rollout`."""
-    operations = (step.read_operation() for step in plan if step.operation == SyncOmniCluster.name)
-    return any(isinstance(sync, SyncOmniCluster) and sync.omni_rollout for sync in operations)
+    # The sync itself makes a harmless change to a single machine.
+    needs_turns = len(edits) > 1 or any(map(needs_turn, edits.values()))
+    return Rollout(edits, healthy) if needs_turns else None
 
 
 def add_rollout(
@@ -185,9 +157,7 @@ def add_rollout(
     if rollout and rollout.edits:
         _add_turns(builder, observed, rollout, drain)
     _hold_until_released(builder, rollout)
-    if rollout and rollout.by_omni:
-        _mark_step(builder, _OMNI_STEP, caution=_OMNI_ROLLOUT_CAUTION, omni_rollout=True)
-    elif rollout:
+    if rollout:
         for step_id in rollout.unchecked & builder.completed_steps:
             caution = _UNCHECKED_CAUTION if step_id == _OMNI_STEP else ""
             _mark_step(builder, step_id, caution=caution, unchecked=True)
@@ -218,7 +188,7 @@ def _hold_until_released(builder: PlanBuilder, rollout: Rollout | None) -> None:
         return
     for machine in machines:
         step_id = _get_config_step(builder, machine)
-        if builder.mode == "omni" and (rollout.unchecked or rollout.by_omni):
+        if builder.mode == "omni" and rollout.unchecked:
             _add_omni_turn(builder, machine)
             title = f"Reconfigure {machine.name} without its chain replica"
             _update_step(builder, step_id, [_OMNI_STEP], title=title, may_reboot=False, caution="")
@@ -309,7 +279,8 @@ def _add_turns(builder: PlanBuilder, observed: ObservedState, rollout: Rollout, 
         may_reboot = machine.name in reboots
         caution = explain_skipped_drain(observed, machine, drain) if may_reboot else ""
         drained = may_reboot and not caution  # A caution here explains why the drain is skipped.
-        awaits_workloads = drained or (rollout.healthy and machine.name in interrupted)
+        may_harm_pods = machine.name in interrupted or has_chain_replica(builder, machine)
+        awaits_workloads = drained or (rollout.healthy and may_harm_pods)
         if awaits_workloads or may_reboot:  # The application guard checks only steps that follow a baseline.
             previous = (add_workload_baseline(builder, [machine], *previous, repair=not awaits_workloads),)
         if drained:
@@ -328,7 +299,7 @@ def _add_turns(builder: PlanBuilder, observed: ObservedState, rollout: Rollout, 
             last_step = _add_restart_wait(builder, machine, last_step, kubelet=kubelet)
         if awaits_workloads:
             last_step = add_recovery_waits(
-                builder, machine, last_step, is_only_machine=len(interrupted) == 1, drained=drained
+                builder, machine, last_step, is_only_machine=len(interrupted) <= 1, drained=drained
             )
         elif rollout.healthy or may_reboot:
             last_step = add_machine_wait(

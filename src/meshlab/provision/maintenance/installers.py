@@ -10,10 +10,10 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.live.talos import image_factory
 from meshlab.live.talos.extensions import get_short_names, parse_schematic_id, read_extensions
 from meshlab.model import InputError, Machine, Topology
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.spec.talos_options import resolve_talos_options
 from meshlab.provision.plan.builder import CannotPlan, Mode, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration

@@ -1,26 +1,36 @@
-"""Plan steps for an upgrade through Omni: request it, track it, and unseal Vault as nodes reboot."""
+"""Plan steps for an upgrade through Omni.
+
+Omni paces the control plane, which it cannot lock, while the run unseals Vault. The workers are locked, and then take
+their turns with the same guards, drains and waits as in direct mode.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from meshlab.live.talos.extensions import get_short_names
 from meshlab.model import Machine, State, Topology, Workload
+from meshlab.model.chains.replicas import as_designed
+from meshlab.model.platform.chain_data import find_files_folder
+from meshlab.model.platform.chain_service import group_workloads
 from meshlab.model.spec.talos_options import resolve_talos_options
 from meshlab.provision.maintenance.installers import InstallerChoice, add_extension_check
 from meshlab.provision.maintenance.rejoin_waits import (
+    add_drain_step,
+    add_recovery_waits,
     add_replica_waits,
     add_workload_baseline,
     add_workload_wait,
+    has_chain_replica,
 )
 from meshlab.provision.manifests import vault
-from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.protection.prediction import count_parallel_workers
 from meshlab.provision.systems.chains.budgets import add_running_budgets
 from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.omni_turns import UpgradeWorker
 from meshlab.provision.systems.kubernetes.steps import API_DURATION, add_apply_step
 from meshlab.provision.systems.kubernetes.upgrading import UpgradeKubeProxy
 from meshlab.provision.systems.kubernetes.waits import ApiReady
@@ -35,6 +45,7 @@ from meshlab.provision.systems.talos.steps import ETCD_VOTERS_DURATION
 from meshlab.provision.systems.vault.omni_upgrade import KeepUnsealed
 from meshlab.provision.systems.vault.operations import WaitForVaultVoters
 from meshlab.provision.systems.vault.steps import VOTERS_DURATION
+from meshlab.review.table import SEALED_UPGRADE_RISK
 
 CALL_DURATION = StepDuration(1.0, 0.5, 0.3)
 NODE_UPGRADE_S, EMULATED_NODE_UPGRADE_S = 360.0, 8.0
@@ -42,12 +53,13 @@ NODE_UPGRADE_S, EMULATED_NODE_UPGRADE_S = 360.0, 8.0
 COMPONENT_UPGRADE_S = 30.0
 
 _ORDER_WARNING = (
-    "Omni controls the order, so the application guard and the health checks apply only before the first node."
-    " Between nodes, only PodDisruptionBudgets and Omni's own health checks protect workloads."
+    "Omni controls the order of the control-plane nodes, so the application guard and the health checks apply only"
+    " before the first of them."
 )
+_LOCK_WARNING = "Each worker is locked in Omni until its turn. If the run stops, repeat the command to go on."
 _SEALED_WARNING = (
     "Vault pods restart sealed, and Omni does not unseal them. This run does so within seconds; until then Vault"
-    " cannot tolerate another failure. "
+    " cannot tolerate another failure."
 )
 _DRAIN_BLOCKED_WARNING = (
     "If the run is interrupted, Vault's PodDisruptionBudget stops Omni from draining the next control-plane node:"
@@ -56,15 +68,6 @@ _DRAIN_BLOCKED_WARNING = (
 _DRAIN_TIMEOUT_WARNING = (
     "Talos before 1.13 reboots after waiting 5 minutes for Vault's PodDisruptionBudget. Interrupting the run for"
     " longer leaves two pods sealed and Vault without quorum until you unseal them."
-)
-_LEGACY_DRAIN_TIMEOUT_S = 300
-_CHAIN_BLOCKED_WARNING = (
-    "A chain's PodDisruptionBudget makes Omni retry a replica's drain until the others are at the head. If that"
-    " outlasts this run's wait, Omni carries on: repeat the command to resume."
-)
-_CHAIN_TIMEOUT_WARNING = (
-    "Talos before 1.13 reboots after waiting 5 minutes for a chain's PodDisruptionBudget, so a chain goes down if a"
-    " replica needs longer to reach the head."
 )
 
 
@@ -105,80 +108,165 @@ def add_omni_talos_upgrade(
     if not machines:
         return
     topology = builder.topology
+    control_plane = [machine for machine in machines if machine in topology.control_plane]
+    workers = [machine for machine in machines if machine not in control_plane]
     desired_extensions = _list_desired_extensions(topology)
-    goal = UpgradeGoal(
-        software="talos",
-        version=target_version,
-        addresses={machine.name: machine.address for machine in machines},
-        extensions=desired_extensions,
+
+    def build_goal(group: Sequence[Machine], is_partial: bool) -> UpgradeGoal:
+        return UpgradeGoal(
+            software="talos",
+            version=target_version,
+            addresses={machine.name: machine.address for machine in group},
+            extensions=desired_extensions,
+            is_partial=is_partial,
+        )
+
+    request = SetOmniVersion(
+        software="talos", version=target_version, locked_addresses=[worker.address for worker in workers]
     )
-    request = SetOmniVersion(software="talos", version=target_version)
     if desired_extensions:
         addresses = {machine.name: machine.address for machine in topology.machines}
         request = replace(request, extensions=SystemExtensions.from_topology(topology), addresses=addresses)
-    workload = builder.find_vault()
     prerequisites = [_add_account_check(builder)]
-    if workload:
-        prerequisites += [
-            add_apply_step(
-                builder,
-                "vault-budget",
-                vault.build_disruption_budget(),
-                "Stops Omni from draining the next node while a Vault pod is sealed.",
-            ),
-            _add_vault_voters_wait(
-                builder, "before", "With a Vault voter missing, the first node reboot could lose quorum.", ()
-            ),
-        ]
-    budget_steps = add_running_budgets(builder, chains)
-    prerequisites += budget_steps
-    # A Talos that stages its upgrades waits for the drain. An older one reboots after a timeout.
-    all_staged = all(
-        supports_staged_upgrade(version) for version in (target_version, *running_versions.values())
+    cautions = []
+    if control_plane:
+        # A Talos that stages its upgrades waits for the drain. An older one reboots after a timeout.
+        versions = (target_version, *running_versions.values())
+        waits_for_drain = all(map(supports_staged_upgrade, versions))
+        prerequisites += _add_vault_protection(builder, control_plane, waits_for_drain)
+        prerequisites += _add_chain_protection(builder, control_plane, chains, waits_for_drain)
+        prerequisites = [add_workload_baseline(builder, control_plane, *prerequisites)]
+        cautions.append(_ORDER_WARNING)
+        if (workload := builder.find_vault()) and workload.seal != "awskms":
+            cautions += [
+                _SEALED_WARNING,
+                _DRAIN_BLOCKED_WARNING if waits_for_drain else _DRAIN_TIMEOUT_WARNING,
+            ]
+    if workers:
+        cautions.append(_LOCK_WARNING)
+    cautions += _describe_image_changes(topology, machines, installations)
+    last_step = builder.add(
+        "omni/talos-version",
+        request,
+        title=f"Upgrade Talos to {target_version} through Omni",
+        why="Omni upgrades, drains and reboots one control-plane node at a time. The workers wait for their turns.",
+        duration=CALL_DURATION,
+        needs=prerequisites,
+        natural_key=f"the cluster {builder.topology.name} in Omni",
+        preconditions=("etcd and Vault keep quorum with any one node down",),
+        effects=tuple(Effect(machine.name, during=State.BOOTING) for machine in control_plane),
+        until="omni/talos-upgraded" if control_plane else "",
+        caution=" ".join(cautions),
     )
-    count = len(machines)
-    at_once = count_parallel_workers(topology)
-    caution = _ORDER_WARNING
-    if workload and workload.seal != "awskms":
-        caution += f" {_SEALED_WARNING}{_DRAIN_BLOCKED_WARNING if all_staged else _DRAIN_TIMEOUT_WARNING}"
-    if budget_steps and all_staged:
-        caution += f" {_CHAIN_BLOCKED_WARNING}"
-    elif budget_steps:
-        caution += f" {_CHAIN_TIMEOUT_WARNING}"
-        request = replace(request, forced_drain_s=_LEGACY_DRAIN_TIMEOUT_S)
+
+    def check_extensions(group: Sequence[Machine], step: str) -> str:
+        for machine in group:
+            if machine.name not in desired_extensions:  # The wait for Omni covers the others.
+                choice = InstallerChoice(installations.get(machine.name))
+                step = add_extension_check(builder, machine, choice, step)
+        return step
+
+    if control_plane:
+        goal = build_goal(control_plane, is_partial=bool(workers))
+        last_step = check_extensions(control_plane, _add_control_plane_waits(builder, goal, last_step))
+    for worker in workers:
+        drain_step = add_drain_step(builder, worker, add_workload_baseline(builder, [worker], last_step))
+        upgrade_step = builder.add(
+            f"omni/upgrade-{worker.name}",
+            UpgradeWorker(goal=build_goal([worker], is_partial=worker is not workers[-1])),
+            title=f"Let Omni reboot {worker.name} into Talos {target_version}",
+            why="Lifts its lock. If the new version fails to boot, the run stops, and the other workers stay locked.",
+            duration=StepDuration(NODE_UPGRADE_S, 0.3, EMULATED_NODE_UPGRADE_S),
+            needs=[drain_step],
+            effects=(Effect(worker.name, during=State.BOOTING),),
+        )
+        last_step = add_recovery_waits(
+            builder, worker, check_extensions([worker], upgrade_step), drained=True
+        )
+
+
+def _add_vault_protection(
+    builder: PlanBuilder, control_plane: Sequence[Machine], waits_for_drain: bool
+) -> list[str]:
+    workload = builder.find_vault()
+    if not workload:
+        return []
+    if not waits_for_drain:
+        _require_vault_unseals_itself(builder.topology, workload, control_plane)
+    return [
+        add_apply_step(
+            builder,
+            "vault-budget",
+            vault.build_disruption_budget(),
+            "Stops Omni from draining the next node while a Vault pod is sealed.",
+        ),
+        _add_vault_voters_wait(
+            builder, "before", "With a Vault voter missing, the first node reboot could lose quorum.", ()
+        ),
+    ]
+
+
+def _require_vault_unseals_itself(
+    topology: Topology, workload: Workload, control_plane: Sequence[Machine]
+) -> None:
+    """Refuse if Vault's quorum would depend on this run, because Omni cannot be held back from a second voter."""
+    voters = [machine for machine in control_plane if machine.name in workload.machines]
+    is_accepted = any(risk.rule == SEALED_UPGRADE_RISK for risk in topology.accepted_risks)
+    if workload.seal != "awskms" and len(voters) > 1 and not is_accepted:
+        raise CannotPlan(
+            "with Talos before 1.13, Omni reboots the next control-plane node after 5 minutes, even if the last Vault"
+            " pod is still sealed, so Vault can lose its quorum. On EC2, first set `seal: awskms` and run `meshlab"
+            " apply --migrate-seal`. Or stay ready to unseal each pod within that time, and add"
+            f" `{{rule: {SEALED_UPGRADE_RISK}, reason: ...}}` to `accepted-risks`"
+        )
+
+
+def _add_chain_protection(
+    builder: PlanBuilder, control_plane: Sequence[Machine], chains: Sequence[Workload], waits_for_drain: bool
+) -> list[str]:
+    """Add the budgets if a chain has several replicas on the control plane, where nothing else holds Omni back."""
+    names = {machine.name for machine in control_plane}
+    services = group_workloads(map(as_designed, chains), find_files_folder(builder.topology.origin))
+    exposed = [service.main.name for service in services if len(names.intersection(service.machines)) > 1]
+    if not exposed:
+        return []
+    if not waits_for_drain:
+        raise CannotPlan(
+            f"{exposed[0]} has several replicas on control-plane nodes. With Talos before 1.13, Omni reboots the next"
+            " one after 5 minutes, even if the last replica has not caught up. Move all but one to workers first"
+        )
+    return add_running_budgets(builder, chains)
+
+
+def _describe_image_changes(
+    topology: Topology, machines: Sequence[Machine], installations: Mapping[str, Installation]
+) -> Iterator[str]:
+    desired_extensions = _list_desired_extensions(topology)
     if ignored := [m.name for m in machines if resolve_talos_options(topology, m).installer_image]:
-        caution += f" {format_omni_installer_notice(ignored)}."
+        yield f"{format_omni_installer_notice(ignored)}."
     for machine in machines:
         running = installations[machine.name].extensions.names if machine.name in installations else ()
         kept = get_short_names(desired_extensions.get(machine.name, running))
         if lost := sorted(set(running) - set(kept)):
-            caution += f" {machine.name} loses {', '.join(lost)}, which `extensions` does not list."
-    request_step = builder.add(
-        "omni/talos-version",
-        request,
-        title=f"Upgrade Talos to {target_version} through Omni",
-        why="Omni upgrades, drains and reboots one node at a time, control plane first, when all others are ready."
-        + (f" It takes {at_once} workers at once." if at_once > 1 else ""),
-        duration=CALL_DURATION,
-        needs=[add_workload_baseline(builder, machines, *prerequisites)],
-        natural_key=f"the cluster {builder.topology.name} in Omni",
-        preconditions=("etcd and Vault keep quorum with any one node down",),
-        effects=tuple(Effect(machine.name, during=State.BOOTING) for machine in machines),
-        until="omni/talos-upgraded",
-        caution=caution,
-    )
+            yield f"{machine.name} loses {', '.join(lost)}, which `extensions` does not list."
+
+
+def _add_control_plane_waits(builder: PlanBuilder, goal: UpgradeGoal, request_step: str) -> str:
+    """Add the steps that follow Omni through the control plane, and return the last one."""
+    machines = [builder.topology.machine(name) for name in goal.addresses]
+    count = len(machines)
     last_steps = [
         builder.add(
             "omni/talos-upgraded",
             WaitForOmniUpgrade(goal=goal),
-            title=f"Wait for Omni to upgrade {count} node{'' if count == 1 else 's'}",
+            title=f"Wait for Omni to upgrade {count} control-plane node{'' if count == 1 else 's'}",
             why="Reports a Talos version that fails to boot, which Omni would retry indefinitely.",
             duration=StepDuration(count * NODE_UPGRADE_S, 0.3, count * EMULATED_NODE_UPGRADE_S),
             needs=[request_step],
             intent="check",
         )
     ]
-    if workload:
+    if workload := builder.find_vault():
         pods = vault.list_pod_names(workload.replicas)
         unseal_step = builder.add(
             "vault/kept-unsealed",
@@ -190,13 +278,9 @@ def add_omni_talos_upgrade(
         )
         reason = "Confirms that every Vault pod is a healthy voter again."
         last_steps.append(_add_vault_voters_wait(builder, "after", reason, (*last_steps, unseal_step)))
-    for machine in machines:
-        if machine.name not in desired_extensions:  # the wait for Omni covers the others
-            add_extension_check(
-                builder, machine, InstallerChoice(installations.get(machine.name)), *last_steps
-            )
-    _add_health_waits(builder, last_steps)
-    add_workload_wait(builder, machines, *builder.leaf_steps)
+    waits = _add_health_waits(builder, last_steps)
+    waits += add_replica_waits(builder, machines, *last_steps)
+    return add_workload_wait(builder, machines, *waits)
 
 
 def add_omni_kubernetes_upgrade(
@@ -206,17 +290,38 @@ def add_omni_kubernetes_upgrade(
     if not machines:
         return
     addresses = {machine.name: machine.address for machine in builder.topology.machines}
-    request_step = builder.add(
+    # A kubelet that restarts can take its pods out of their Services until their probes have passed again.
+    workers = [
+        machine
+        for machine in machines
+        if machine.role != "control-plane" and has_chain_replica(builder, machine)
+    ]
+    last_step = builder.add(
         "omni/kubernetes-version",
-        SetOmniVersion(software="kubernetes", version=target_version),
+        SetOmniVersion(
+            software="kubernetes",
+            version=target_version,
+            locked_addresses=[worker.address for worker in workers],
+        ),
         title=f"Upgrade Kubernetes to {target_version} through Omni",
         why="Omni upgrades one component and node at a time, API servers first, when all others are ready.",
         duration=CALL_DURATION,
         needs=[_add_account_check(builder)],
         natural_key=f"the cluster {builder.topology.name} in Omni",
+        caution=_LOCK_WARNING if workers else "",
     )
+    for worker in workers:
+        kubelet_step = builder.add(
+            f"omni/kubelet-{worker.name}",
+            UpgradeWorker(goal=UpgradeGoal("kubernetes", target_version, {worker.name: worker.address})),
+            title=f"Let Omni upgrade the kubelet of {worker.name} to {target_version}",
+            why="Lifts its lock. Omni upgrades the control-plane components before any kubelet.",
+            duration=StepDuration(COMPONENT_UPGRADE_S, 0.3, 3.0),
+            needs=[add_workload_baseline(builder, [worker], last_step)],
+        )
+        last_step = add_workload_wait(builder, [worker], kubelet_step)
     # API server, controller manager and scheduler on each control-plane node, plus every kubelet.
-    component_count = 3 * len(builder.control_plane) + len(addresses)
+    component_count = 3 * len(builder.control_plane) + len(addresses) - len(workers)
     goal = UpgradeGoal(software="kubernetes", version=target_version, addresses=addresses)
     completion_step = builder.add(
         "omni/kubernetes-upgraded",
@@ -224,7 +329,7 @@ def add_omni_kubernetes_upgrade(
         title="Wait for Omni to upgrade all Kubernetes components",
         why="Pods keep running; each API server is down for a few seconds.",
         duration=StepDuration(component_count * COMPONENT_UPGRADE_S, 0.3, component_count * 3.0),
-        needs=[request_step],
+        needs=[last_step],
         intent="check",
     )
     proxy = builder.add(
@@ -265,22 +370,23 @@ def _add_vault_voters_wait(
     )
 
 
-def _add_health_waits(builder: PlanBuilder, prerequisites: Sequence[str]) -> None:
-    """Add the waits that Omni omits: for the etcd voters, every API server and the blockchain nodes."""
-    builder.add(
-        "talos/etcd-voters",
-        WaitForEtcdVoters(control_plane=builder.control_plane),
-        title=f"Wait for {len(builder.control_plane)} etcd voters",
-        why="Omni reports a node as ready without checking that it is an etcd voter.",
-        duration=ETCD_VOTERS_DURATION,
-        needs=prerequisites,
-    )
-    builder.add(
-        "kubernetes/api",
-        ApiReady(control_plane=builder.control_plane),
-        title="Wait for all Kubernetes API servers",
-        why="Confirms that every API server is ready after the upgrade.",
-        duration=API_DURATION,
-        needs=prerequisites,
-    )
-    add_replica_waits(builder, builder.topology.machines, *prerequisites)
+def _add_health_waits(builder: PlanBuilder, prerequisites: Sequence[str]) -> list[str]:
+    """Add the waits that Omni omits: for the etcd voters and every API server."""
+    return [
+        builder.add(
+            "talos/etcd-voters",
+            WaitForEtcdVoters(control_plane=builder.control_plane),
+            title=f"Wait for {len(builder.control_plane)} etcd voters",
+            why="Omni reports a node as ready without checking that it is an etcd voter.",
+            duration=ETCD_VOTERS_DURATION,
+            needs=prerequisites,
+        ),
+        builder.add(
+            "kubernetes/api",
+            ApiReady(control_plane=builder.control_plane),
+            title="Wait for all Kubernetes API servers",
+            why="Confirms that every API server is ready after the upgrade.",
+            duration=API_DURATION,
+            needs=prerequisites,
+        ),
+    ]

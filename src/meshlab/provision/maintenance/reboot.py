@@ -1,4 +1,4 @@
-"""Plan a rolling or simultaneous reboot of machines."""
+"""Plan a rolling reboot of machines."""
 
 from __future__ import annotations
 
@@ -14,7 +14,6 @@ from meshlab.provision.maintenance.rejoin_waits import (
     add_recovery_waits,
     add_vault_and_chain_recovery,
     add_workload_baseline,
-    add_workload_wait,
     drains_nodes,
     explain_skipped_drain,
 )
@@ -35,7 +34,6 @@ def plan_reboot(
     target: Target,
     machines: Sequence[str],
     *,
-    at_once: bool = False,
     fresh: bool = False,
     drain: bool | None = None,
 ) -> Plan:
@@ -45,23 +43,19 @@ def plan_reboot(
 
     Parameters
     ----------
-    at_once
-        Reboot all of them in parallel. The quorum guard rejects this if it would lose quorum.
     fresh
         Create a new plan even if an unfinished one exists.
     drain
         Evict each node's pods first, within their disruption budgets, and uncordon it afterwards. By default,
-        a node is drained if Kubernetes is bound and the Node is Ready, but not with `at_once`.
+        a node is drained if Kubernetes is bound and the Node is Ready.
 
     Raises
     ------
     UnknownComponent
         A machine is not in the topology.
     InputError
-        A machine is listed twice, or `drain` is combined with `at_once`.
+        A machine is listed twice.
     """
-    if drain and at_once:
-        raise InputError.single("--drain", "needs the machines to be rebooted one at a time")
     for number, name in enumerate(machines):
         if name in machines[:number]:
             raise InputError.single("--reboot", f"{name} is listed twice", "list each machine once")
@@ -73,8 +67,6 @@ def plan_reboot(
         if is_only_machine and not drain and observed.only_talos_is_bound:
             machine = selected_machines[0]
             _add_talos_only_reboot(builder, machine, explain_skipped_drain(observed, machine, drain))
-        elif at_once and not is_only_machine:
-            _add_parallel_reboots(builder, selected_machines)
         else:
             prerequisites: list[str] = []
             for machine in selected_machines:
@@ -102,7 +94,7 @@ def plan_reboot(
         planned_work = [replace(step, needs=()).work for step in reboots]
         return (
             planned_work == [step.work for step in expected.steps]
-            and is_parallel == (at_once or is_only_machine)
+            and is_parallel == is_only_machine
             and drain in (None, drains_nodes(plan))
             and not any(step.operation == WaitForClockSync.name for step in plan)
         )
@@ -120,20 +112,6 @@ def _add_talos_only_reboot(builder: PlanBuilder, machine: Machine, caution: str)
         machine,
         add_machine_wait(builder, machine, last_step, is_only_machine=True, kubernetes=False),
     )
-
-
-def _add_parallel_reboots(builder: PlanBuilder, machines: Sequence[Machine]) -> None:
-    baseline_step = add_workload_baseline(builder, machines, repair=True)
-    last_steps: list[str] = []
-    for machine in machines:
-        caution = f"the pods of {machine.name} are not drained, because the machines reboot together"
-        last_step = add_control_plane_waits(
-            builder, machine, add_reboot_step(builder, machine, [baseline_step], caution)
-        )
-        last_steps += add_vault_and_chain_recovery(
-            builder, machine, add_machine_wait(builder, machine, last_step)
-        )
-    add_workload_wait(builder, machines, *last_steps)
 
 
 def get_rebooted_machines(plan: Plan) -> list[str]:

@@ -18,7 +18,7 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.protection.health import list_checked_resources
 from meshlab.provision.systems.chains.operations import WaitForChainRpc
-from meshlab.provision.systems.chains.replica_steps import STARTUP_DURATIONS
+from meshlab.provision.systems.chains.replica_steps import estimate_start
 from meshlab.provision.systems.kubernetes.draining import DrainNode, UncordonNode
 from meshlab.provision.systems.kubernetes.readiness import MachineReady, RecordWorkloads, WorkloadsRecovered
 from meshlab.provision.systems.kubernetes.steps import API_DURATION
@@ -134,12 +134,16 @@ def add_machine_wait(
     )
 
 
+def has_chain_replica(builder: PlanBuilder, machine: Machine) -> bool:
+    return any(machine.name in chain.machines for chain in builder.list_chain_workloads())
+
+
 def add_workload_wait(
     builder: PlanBuilder, machines: Sequence[Machine], *prerequisites: str, ready_step: str = ""
 ) -> str:
     """Add the wait for the workloads in the baseline. `ready_step` is the step from `add_machine_wait`."""
     addresses = {machine.name: machine.address for machine in machines}
-    has_chains = any(name in addresses for chain in builder.list_chain_workloads() for name in chain.machines)
+    has_chains = any(has_chain_replica(builder, machine) for machine in machines)
     return builder.add(
         f"kubernetes/workloads-after{_get_step_suffix(machines)}",
         WorkloadsRecovered(
@@ -189,7 +193,7 @@ def add_replica_waits(
             WaitForChainRpc(role=chain.role, machine=machine, baseline_step=baseline_step),
             title=f"Wait for {chain.name} on {machine} to serve RPC again",
             why="The chain node restarts with its existing data, then catches up on missed blocks.",
-            duration=STARTUP_DURATIONS[chain.role],
+            duration=estimate_start(builder.topology, chain),
             needs=prerequisites,
             intent="check",
         )

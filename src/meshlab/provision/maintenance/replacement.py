@@ -12,10 +12,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 
+from meshlab.base.messages.sanitize import join_names
 from meshlab.live.target import Target
 from meshlab.model import Machine, Topology
-from meshlab.model.messages.replacement import APPLY, describe_replacement, list_replacement_commands
-from meshlab.model.messages.sanitize import join_names
+from meshlab.model.worker_replacement import APPLY, describe_replacement, list_replacement_commands
 from meshlab.provision.compare import read_completed_steps
 from meshlab.provision.maintenance.running_workers import (
     Members,

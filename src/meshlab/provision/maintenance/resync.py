@@ -13,16 +13,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology, Workload
-from meshlab.model.chains.recovery import estimate_recovery
+from meshlab.model.chains.recovery import estimate_recovery, format_time_range
 from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.platform.chain_service import EXTERNAL_SUFFIX, ChainService
 from meshlab.model.profiles.clients import get_deployment
 from meshlab.model.profiles.deployment import ChainClient
 from meshlab.model.spec import load
-from meshlab.model.units import humanize_duration
 from meshlab.provision.manifests.endpoints import build_external_service
 from meshlab.provision.manifests.initial_data import read_archive_url
 from meshlab.provision.observed_state import ObservedState
@@ -37,7 +36,13 @@ from meshlab.provision.systems.chains import archives, replica_steps
 from meshlab.provision.systems.chains.client_data import ClientData, find_obstacle
 from meshlab.provision.systems.chains.deployed import get_deployed, list_planned_replicas, require_deployed
 from meshlab.provision.systems.chains.disruptions import ApplyReplica, EraseVolumes, Safeguards, ScaleReplica
-from meshlab.provision.systems.chains.existing_data import VOLUME_ORDER, has_same_volumes, list_unusable_parts
+from meshlab.provision.systems.chains.existing_data import (
+    VOLUME_ORDER,
+    has_same_volumes,
+    list_unusable_parts,
+)
+from meshlab.provision.systems.chains.first_pruning import require_safe_empty_start
+from meshlab.provision.systems.chains.logins import add_logins_wait, require_no_logins
 from meshlab.provision.systems.chains.membership import PlannedService, plan_services
 from meshlab.provision.systems.chains.rollout import ReplicaChange, add_files_step
 from meshlab.provision.systems.chains.running import DeployedReplica
@@ -153,8 +158,11 @@ def add_resync_steps(
         raise CannotPlan(f"{workload.name} has no data on {machine} yet: `meshlab apply` deploys the replica")
     desired = next(item for item in list_planned_replicas(builder, workload) if item.machine == machine)
     require_deployable(workload, [desired])
+    require_no_logins(builder.topology)
     part = _select_part(replica, desired, client) if client else None
     keeps_chain = bool(client and client.is_consensus)  # The execution client has the blocks.
+    if not keeps_chain:
+        require_safe_empty_start(desired)
     services = [item for item in plan_services(builder) if item.service.role == workload.role]
     planned = next(item for item in services if replica in item.staying)
     service = planned.service
@@ -170,7 +178,7 @@ def add_resync_steps(
     spares = [item for item in usable if item in deployed.list_spares(replica) or item in converted]
     copies = [item for item in usable if item in deployed.list_copies(replica)]
 
-    change = ReplicaChange.build(builder, desired, planned)
+    change = ReplicaChange.build(builder, desired, planned, is_emptied=part is None)
     # The StatefulSet with which the replica restarts, or None if it keeps the deployed one.
     stateful_set = change.manifest if change.changes_pod and has_same_volumes(desired, replica) else None
     archive = None
@@ -182,23 +190,26 @@ def add_resync_steps(
         )
     sync_time, archive_caution = _plan_sync(builder, workload, machine, archive)
     if keeps_chain:  # The start from a checkpoint is assumed to take as long as a restart.
-        sync_time = replica_steps.estimate_time_to_head(workload.role)
-    seconds = sync_time.for_target(builder.target).quantile(0.5)
+        sync_time = replica_steps.estimate_restart(builder.topology, workload)
+    sync_s = sync_time.for_target(builder.target)
     # A replica that changes its data can leave one Service for another. Its spares are in the earlier one.
     affected = service
     if spares and replica.data != service.data:
         affected = next((item.service for item in services if spares[0] in item.staying), service)
     is_down = len(spares) < affected.needed
-    caution = _describe_shortage(affected, len(spares), replica.name, seconds)
+    caution = _describe_shortage(affected, len(spares), replica.name, format_time_range(sync_s))
 
     guard = ReplicaGuard(spares=tuple(item.name for item in spares), needed=min(affected.needed, len(spares)))
     safeguards = Safeguards(
         guard=replica_steps.require_copy(guard, workload.name, [item.name for item in copies]),
         archive=archives.ArchiveCheck(stateful_set) if archive else None,
     )
-    outage = replica_steps.predict_outage(affected, seconds if is_down else 0.0)
+    outage = replica_steps.predict_outage(affected, sync_s.quantile(0.5) if is_down else 0.0)
     caution = ". ".join(filter(None, (caution, archive_caution)))
-    stop_step = replica_steps.add_stop_step(builder, replica, safeguards, outage=outage, caution=caution)
+    logins = add_logins_wait(builder, replica.name, change.manifest)
+    stop_step = replica_steps.add_stop_step(
+        builder, replica, safeguards, *logins, outage=outage, caution=caution
+    )
     volumes = [volume for volume in replica.volumes if volume.volume]
     other_copies = [item.machine for item in copies]
     erase_step = replica_steps.add_erase_step(
@@ -213,9 +224,9 @@ def add_resync_steps(
     _add_dry_runs(builder, stop_step, erase_step)
 
 
-def _describe_shortage(service: ChainService, spare_count: int, replica: str, sync_s: float) -> str:
+def _describe_shortage(service: ChainService, spare_count: int, replica: str, sync_time: str) -> str:
     """Return a caution if a Service is down, or has no replica left to lose, while one syncs."""
-    until = f"until {replica} has synced, in about {humanize_duration(sync_s)}"
+    until = f"until {replica} has synced, in {sync_time}"
     if spare_count < service.needed:
         return f"{replica_steps.describe_shortage(service, spare_count)}, so it is down {until}"
     if spare_count == service.needed:
@@ -245,7 +256,7 @@ def _plan_sync(
     """Check the archive, if any. Return the time from the start of the empty replica to the head, and a caution."""
     if archive is None:
         recovery = estimate_recovery(builder.topology, workload, machine)
-        return replica_steps.estimate_time_to_head(workload.role, recovery.unattended), ""
+        return replica_steps.estimate_sync(workload.role, recovery.unattended), ""
     remote = archives.inspect_for_plan(builder, archive)
     if defect := archive.find_defect(remote):
         raise CannotPlan(f"{defect}. A resync would leave the replica empty")
@@ -253,7 +264,7 @@ def _plan_sync(
     caution = archives.describe_download(archive, remote, restore)
     if remote.error:
         caution = f"{archive.describe_unchecked(remote)}. {caution}"
-    duration = replica_steps.estimate_time_to_head(workload.role)
+    duration = replica_steps.estimate_restart(builder.topology, workload)
     return replace(duration, median=duration.median + restore.download_s + restore.replay_s), caution
 
 

@@ -56,7 +56,10 @@ def read_running_versions(context: OperationContext, topology: Topology) -> Runn
     kubelet_versions = {node.name: str(node.get("status", "nodeInfo", "kubeletVersion")) for node in nodes}
     missing = [machine.name for machine in topology.machines if machine.name not in kubelet_versions]
     if missing:
-        raise LiveError(f"{', '.join(missing)}: not in the cluster yet; run `meshlab apply` before upgrading")
+        raise LiveError(
+            f"{', '.join(missing)}: not in the cluster yet. First add new machines with the versions that run, and"
+            " upgrade in a later change"
+        )
     reachable = {name: reply for name, reply in by_name.items() if reply is not None}
     talos_versions = {}
     kubernetes_versions = {}

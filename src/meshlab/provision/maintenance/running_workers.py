@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from meshlab.base.parsing.coercion import dig
 from meshlab.model import Machine, MeshlabError, Topology
-from meshlab.model.parsing.coercion import dig
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.state.records import COMPLETION_KINDS
 from meshlab.provision.state.workspace import Workspace

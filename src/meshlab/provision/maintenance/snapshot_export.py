@@ -30,8 +30,8 @@ def export_vault_snapshot(target: Target, cluster: str, name: str, output: Path)
     try_download_state(target, cluster)  # the snapshot store reports an unreachable bucket
     with open_context(target, cluster) as context:
         store = open_snapshot_store(context)
-        available = [stored for stored in store.names() if stored.startswith("vault-")]
-        if name not in available:
+        if not (name.startswith("vault-") and name in store):
+            available = [stored for stored in store.names() if stored.startswith("vault-")]
             hint = (
                 f"saved snapshots: {', '.join(available[-5:])}"
                 if available
@@ -39,7 +39,7 @@ def export_vault_snapshot(target: Target, cluster: str, name: str, output: Path)
             )
             raise InputError.single("snapshot", f"no saved Vault snapshot named {name}", hint)
         private_file.create(output, store.read(name))
-        fingerprint = keys.get_snapshot_fingerprint(name)
+        fingerprint = keys.get_snapshot_fingerprint(context.secret_store, name)
         key_set = keys.find_by_fingerprint(context.secret_store, fingerprint)
     if not key_set:
         return "its key shares are not in the secret store"

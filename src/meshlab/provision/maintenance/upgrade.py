@@ -27,6 +27,8 @@ from meshlab.provision.maintenance.rejoin_waits import (
     add_drain_step,
     add_recovery_waits,
     add_workload_baseline,
+    add_workload_wait,
+    has_chain_replica,
 )
 from meshlab.provision.maintenance.running_versions import read_running_versions
 from meshlab.provision.maintenance.upgrade_path import (
@@ -323,6 +325,10 @@ def _add_kubernetes_upgrade(builder: PlanBuilder, machines: Sequence[Machine], t
     for component, config_path in IMAGE_CONFIG_PATHS.items():
         for machine in machines if component == "kubelet" else control_plane:
             is_api_server = component == "kube-apiserver"
+            # A kubelet that restarts can take its pods out of their Services until their probes have passed again.
+            awaits_replicas = component == "kubelet" and has_chain_replica(builder, machine)
+            if awaits_replicas:
+                prerequisites = [add_workload_baseline(builder, [machine], *prerequisites)]
             last_step = builder.add(
                 f"kubernetes/{component}-{machine.name}",
                 UpgradeComponent(
@@ -349,6 +355,8 @@ def _add_kubernetes_upgrade(builder: PlanBuilder, machines: Sequence[Machine], t
                     duration=COMPONENT_DURATION,
                     needs=[last_step],
                 )
+            if awaits_replicas:
+                last_step = add_workload_wait(builder, [machine], last_step)
             prerequisites = [last_step]
 
 

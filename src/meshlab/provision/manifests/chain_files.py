@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
+from meshlab.base.parsing.coercion import dig
 from meshlab.model.chains.files import decode_text, is_compressed, list_stored_files
 from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
-from meshlab.model.parsing.coercion import dig
 from meshlab.model.profiles.deployment import FILES_PATH, KIND_LABELS, ROLE_LABEL
 from meshlab.provision.manifests import probe
 from meshlab.provision.manifests.vault import Manifest

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import shlex
 from collections.abc import Sequence
 
 from meshlab.model import profiles
@@ -18,9 +19,10 @@ from meshlab.model.profiles.deployment import (
     SERVICE_LABEL,
     WORKLOAD_LABEL,
     ChainClient,
-    build_readiness_script,
 )
+from meshlab.model.profiles.readiness import STOPPING_FILE, build_readiness_script
 from meshlab.provision.manifests import chain_files, initial_data, probe
+from meshlab.provision.manifests.logins import resolve_references
 from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
 
 REPLICA_LABEL = "meshlab/replica"
@@ -32,7 +34,7 @@ CLIENTS_ANNOTATION = "meshlab/clients"
 """The programs whose data a StatefulSet has, unless they are the chain's defaults."""
 NETWORK_LABEL = "meshlab/network"
 """The label by which a Service tells the pods of one network from those of another."""
-_SETTINGS_ANNOTATION = "meshlab/settings"
+SETTINGS_ANNOTATION = "meshlab/settings"
 _MIB = 2**20
 _STARTUP_TIMEOUT_S = 7 * 86400
 """A first start may download a snapshot for hours, and restarting it would not help."""
@@ -94,7 +96,7 @@ def build_stateful_set(replica: ChainReplica, service_label: str = "") -> Manife
             *filter(None, [download, _build_owner_container(replica, mounts)]),
         ],
         "containers": [
-            _build_container(replica, client, container) | {"volumeMounts": mounts}
+            resolve_references(_build_container(replica, client, container)) | {"volumeMounts": mounts}
             for client, container in zip(chain.containers, replica.containers, strict=True)
         ],
         "volumes": volumes,
@@ -105,7 +107,7 @@ def build_stateful_set(replica: ChainReplica, service_label: str = "") -> Manife
         pod["enableServiceLinks"] = False
     pod_metadata = {
         "labels": _build_pod_labels(replica) | ({SERVICE_LABEL: service_label} if service_label else {}),
-        "annotations": {_SETTINGS_ANNOTATION: _digest_settings(replica)},
+        "annotations": {SETTINGS_ANNOTATION: _digest_settings(replica)},
     }
     annotations = {NETWORK_ANNOTATION: replica.data.network_name}
     if replica.data.mode != chain.mode:
@@ -316,16 +318,36 @@ def _build_container(replica: ChainReplica, container_spec: ChainClient, sizes: 
     if container_spec.io_uring:
         container.setdefault("securityContext", {})["seccompProfile"] = {"type": "Unconfined"}
     if container_spec.head_command:
-        script = build_readiness_script(container_spec.head_command, replica.max_head_age_s)
+        script = build_readiness_script(
+            container_spec.head_command, replica.max_head_age_s, container_spec.height_command
+        )
         container["readinessProbe"] = {
             "exec": {"command": ["sh", "-c", script]},
             "periodSeconds": PROBE_PERIOD_S,
             "timeoutSeconds": PROBE_PERIOD_S,
             "failureThreshold": PROBE_FAILURE_THRESHOLD,
         }
-    if container_spec.pre_stop_command:
-        container["lifecycle"] = {"preStop": {"exec": {"command": list(container_spec.pre_stop_command)}}}
+    container["lifecycle"] = {"preStop": _build_stop_hook(replica, container_spec)}
     return container
+
+
+def _build_stop_hook(replica: ChainReplica, client: ChainClient) -> Manifest:
+    """Return the preStop hook, which keeps a client serving until no request is sent to its pod.
+
+    The kubelet's own sleep needs no program in the image. A shell is used only where the client needs one anyway.
+    """
+    # A consensus client stops first, so that it sends no block to an execution client that is stopping.
+    later_clients = replica.deployment.containers[replica.deployment.containers.index(client) + 1 :]
+    delay_s = min(replica.stop_delay_s + len(later_clients), replica.grace_s)
+    commands = [f"sleep {delay_s}"]
+    if replica.proxy and client.head_command:
+        # A node port still leads to a terminating pod while that is Ready, so a proxy would notice nothing.
+        commands.insert(0, f"echo > {STOPPING_FILE}")
+    if client.pre_stop_command:
+        commands.append(f"exec {shlex.join(client.pre_stop_command)}")
+    if len(commands) == 1:
+        return {"sleep": {"seconds": delay_s}}
+    return {"exec": {"command": ["sh", "-c", "; ".join(commands)]}}
 
 
 def _build_startup_check(client: ChainClient) -> Manifest:

@@ -17,6 +17,7 @@ from meshlab.model.platform.chain_service import (
     get_node_port,
     list_apis,
     list_sources,
+    select_exposed_apis,
 )
 from meshlab.model.profiles.deployment import ApiPort
 from meshlab.provision.manifests.chains import build_labels, build_service
@@ -24,6 +25,8 @@ from meshlab.provision.manifests.vault import Manifest
 
 SOURCES_ANNOTATION = "meshlab/sources"
 """The address ranges that may connect. It is informational: a NodePort Service has no field for them."""
+ALIAS_ANNOTATION = "meshlab/alias-of"
+"""On a further name of a Service, its main name."""
 
 
 @dataclass(frozen=True)
@@ -68,6 +71,8 @@ def build_internal_service(selection: ServiceSelection, name: str) -> Manifest:
     """Return the Service for clients in the cluster, under one of its names."""
     manifest = build_service(selection.service.role)
     manifest["metadata"]["name"] = name
+    if name != selection.service.name:
+        manifest["metadata"]["annotations"] = {ALIAS_ANNOTATION: selection.service.name}
     manifest["spec"] |= {"type": "ClusterIP", "selector": selection.selector}
     # With a named target port, a replica gets no traffic for an API until its pod has that port.
     manifest["spec"]["ports"] += [
@@ -89,11 +94,13 @@ def build_external_service(selection: ServiceSelection, name: str, exposure: Exp
     }
     spec = manifest["spec"]
     spec |= {"type": exposure.type, "externalTrafficPolicy": "Local"}
+    service = selection.service
+    apis = select_exposed_apis(service.role, exposure, selection.apis)
+    spec["ports"] = [port for port, api in zip(spec["ports"], selection.apis, strict=True) if api in apis]
     if exposure.type == "LoadBalancer":
         # The source ranges do not apply to node ports (kubernetes/kubernetes#33586), so it has none.
         spec |= {"loadBalancerSourceRanges": list(sources), "allocateLoadBalancerNodePorts": False}
     else:
-        service = selection.service
-        for port, api in zip(spec["ports"], selection.apis, strict=True):
+        for port, api in zip(spec["ports"], apis, strict=True):
             port["nodePort"] = get_node_port(service.role, exposure, api, service.extra_ports)
     return manifest

@@ -4,6 +4,7 @@
 - The size of a claim template, or of a claim to a local volume, is immutable, so each requests `PLACEHOLDER_SIZE`.
   The real size is the volume's capacity, which can change. An export has only local volumes.
 - Pruning leaves everything that runs a pod or holds its data.
+- Flux substitutes no variables in an object that has a `$`, which belongs to a script or a client's configuration.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from meshlab.model.parsing.coercion import dig
+from meshlab.base.parsing.coercion import dig
 from meshlab.model.profiles.deployment import PLACEHOLDER_SIZE
 from meshlab.provision.manifests.vault import Manifest
 
@@ -32,6 +33,7 @@ _NO_PRUNING = {
     "kustomize.toolkit.fluxcd.io/prune": "disabled",
     "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
 }
+_NO_SUBSTITUTION = {"kustomize.toolkit.fluxcd.io/substitute": "disabled"}
 
 
 def adapt_for_controller(manifests: Sequence[Manifest]) -> list[Manifest]:
@@ -44,6 +46,8 @@ def adapt_for_controller(manifests: Sequence[Manifest]) -> list[Manifest]:
             _request_placeholder(item)
         if item["kind"] in _KEPT_KINDS:
             _annotate(item, _NO_PRUNING)
+        if "$" in json.dumps(item):
+            _annotate(item, _NO_SUBSTITUTION)
     return objects
 
 

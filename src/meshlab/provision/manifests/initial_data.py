@@ -8,17 +8,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from meshlab.base.parsing.coercion import dig
 from meshlab.live.initial_data import CONTAINER, read_script
 from meshlab.model.chains.replicas import ChainReplica
 from meshlab.model.components.settings import Versions
 from meshlab.model.data_files import find_pod_program
 from meshlab.model.hardware.volume_layout import DATA_VOLUME
-from meshlab.model.parsing.coercion import dig
 from meshlab.model.profiles.options import escape_variables, list_values
 from meshlab.provision.manifests.chain_files import UNPRIVILEGED
+from meshlab.provision.manifests.logins import escape_value, resolve_references, restore_references
 from meshlab.provision.manifests.vault import Manifest
 
-IMAGE = "python:3.14.7-alpine3.24"
+IMAGE = "python:3.14.11-alpine3.24"
 """BusyBox would be smaller, but it neither verifies TLS certificates nor reads zstd."""
 
 
@@ -32,7 +33,7 @@ def read_archive_url(stateful_set: Mapping[str, Any]) -> str:
     for container in dig(stateful_set, "spec", "template", "spec", "initContainers") or ():
         for variable in container.get("env") or ():
             if (container["name"], variable["name"]) == (CONTAINER, "ARCHIVE_URL"):
-                return str(variable.get("value", "")).replace("$$", "$")
+                return restore_references(str(variable.get("value", "")))
     return ""
 
 
@@ -57,16 +58,16 @@ def build_init_container(replica: ChainReplica, image: str) -> Manifest | None:
         script = find_pod_program("client-snapshot.sh").read_text(encoding="utf-8")
         download = snapshots.build_command(archive.url, replica.workload.mode or replica.deployment.mode)
         command = ["sh", "-c", script, CONTAINER, *list_values(escape_variables(download))]
-    return {
+    container = {
         "name": CONTAINER,
         "image": image,
         "command": command,
         "env": [
-            # The kubelet expands $(NAME), and reduces $$ to $.
-            *({"name": name, "value": value.replace("$", "$$")} for name, value in variables.items()),
+            *({"name": name, "value": escape_value(value)} for name, value in variables.items()),
             {"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}},
         ],
         "resources": {"requests": size, "limits": dict(size)},
         "securityContext": UNPRIVILEGED | {"readOnlyRootFilesystem": True},
         "volumeMounts": [{"name": DATA_VOLUME, "mountPath": mount_path}],
     }
+    return resolve_references(container)

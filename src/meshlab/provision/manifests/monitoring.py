@@ -1,7 +1,7 @@
 """What Prometheus scrapes and alerts on, as plain configuration files and as objects of the Prometheus Operator.
 
-The plain files list each target by a stable name, so they need neither access to the Kubernetes API nor a build of
-Prometheus that has its discovery (Debian's has not). The monitors derive the same labels from the pods.
+The plain files list each target by a stable name, so they need no build of Prometheus that has Kubernetes discovery
+(Debian's has not). The monitors derive the same labels from the pods.
 """
 
 from __future__ import annotations
@@ -11,18 +11,38 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from meshlab.model import Machine, Topology
-from meshlab.model.alerts import CLUSTER_LABEL, SCRAPE_INTERVAL_S, build_rule_groups, format_job, has_metrics
+from meshlab.model.alerts import (
+    CLUSTER_LABEL,
+    SCRAPE_INTERVAL_S,
+    build_certificate_group,
+    build_rule_groups,
+    format_job,
+    has_metrics,
+)
 from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
 from meshlab.model.components.settings import ETCD_METRICS_PORT, Monitoring
-from meshlab.model.profiles.deployment import ROLE_LABEL, WORKLOAD_LABEL, ChainClient, MetricsEndpoint
+from meshlab.model.profiles.deployment import (
+    KIND_LABELS,
+    ROLE_LABEL,
+    WORKLOAD_LABEL,
+    ChainClient,
+    MetricsEndpoint,
+)
 from meshlab.provision.manifests import chains, vault
 from meshlab.provision.manifests.vault import Manifest
 
 API_VERSION = "monitoring.coreos.com/v1"
 RULES_FILE = "rules.yaml"
+CERTIFICATE_FILE = "certificate.yaml"
+"""The rule file that an export's script writes."""
 LABELS = {"app.kubernetes.io/part-of": "meshlab"}
 _POD = "__meta_kubernetes_pod_"
 _ETCD = MetricsEndpoint("etcd", ETCD_METRICS_PORT)
+_KUBELET = MetricsEndpoint("kubelet", 10250)
+_STATE_METRICS = MetricsEndpoint("kube-state-metrics", 8080)
+KUBELET_READER = "meshlab-kubelet-metrics"
+_VOLUME_SERIES = "kubelet_volume_stats_.*"
+_OWN_TOKEN_FILE = "/var/run/secrets/kubernetes.io/serviceaccount/token"
 
 
 @dataclass(frozen=True)
@@ -35,6 +55,8 @@ class _Job:
         For the plain file: each target's labels, by host. ``instance`` is no address, so a series outlasts a restart.
     namespace, selector, scrape
         For the PodMonitor: its pods, and the fields of its endpoint that find the port and set the labels.
+    config
+        Further fields of the job in the plain file.
     """
 
     name: str
@@ -46,6 +68,7 @@ class _Job:
     scrape: Manifest
     uses_tls: bool = False
     params: Mapping[str, list[str]] = field(default_factory=dict)
+    config: Manifest = field(default_factory=dict)
 
 
 def _copy(source: str, label: str, regex: str = "(.*)", replacement: str = "$1") -> Manifest:
@@ -131,28 +154,88 @@ def _build_vault_job(pods: Sequence[str]) -> _Job:
     )
 
 
-def _build_etcd_job(members: Sequence[Machine]) -> _Job:
-    """etcd is no pod on Talos. It runs on the nodes of the API servers, whose pods a monitor can select."""
-    targets = {
-        f"[{member.address}]" if ":" in member.address else member.address: dict.fromkeys(
-            ("node", "instance"), member.name
+def _list_node_targets(machines: Sequence[Machine]) -> dict[str, dict[str, str]]:
+    return {
+        f"[{machine.address}]" if ":" in machine.address else machine.address: dict.fromkeys(
+            ("node", "instance"), machine.name
         )
-        for member in members
+        for machine in machines
     }
-    relabelings = [
-        {"sourceLabels": [f"{_POD}container_name"], "regex": "kube-apiserver", "action": "keep"},
-        _copy("host_ip", "__address__", "(.+)", f"$1:{_ETCD.port}"),
-        _copy("host_ip", "__address__", "(.*:.*)", f"[$1]:{_ETCD.port}"),
+
+
+def _redirect_to_node(port: int) -> list[Manifest]:
+    """Return the relabelings that turn a pod into a port of its node. Prometheus merges the targets that are equal."""
+    return [
+        _copy("host_ip", "__address__", "(.+)", f"$1:{port}"),
+        _copy("host_ip", "__address__", "(.*:.*)", f"[$1]:{port}"),
         _copy("node_name", "node"),
         _copy("node_name", "instance"),
         {"regex": "namespace|pod|container", "action": "labeldrop"},
+    ]
+
+
+def _build_kubelet_job(machines: Sequence[Machine]) -> _Job:
+    """The kubelets report the free space of the chains' volumes. On Talos, their certificates are self-signed."""
+    keep = {"regex": _VOLUME_SERIES, "action": "keep"}
+    scrape = {
+        "authorization": {"credentials": {"name": KUBELET_READER, "key": "token"}},
+        "metricRelabelings": [{"sourceLabels": ["__name__"], **keep}],
+        "relabelings": _redirect_to_node(_KUBELET.port),
+    }
+    config = {
+        "authorization": {"credentials_file": _OWN_TOKEN_FILE},
+        "metric_relabel_configs": [{"source_labels": ["__name__"], **keep}],
+    }
+    return _Job(
+        "kubelet",
+        "kubelet",
+        _KUBELET,
+        _list_node_targets(machines),
+        namespace=NAMESPACE,
+        selector=KIND_LABELS,
+        scrape=scrape,
+        uses_tls=True,
+        config=config,
+    )
+
+
+def _build_state_metrics_job(namespace: str) -> _Job:
+    """The user's kube-state-metrics reports when each backup last succeeded. Its series name their own namespace."""
+    name = _STATE_METRICS.program
+    keep = {"regex": "kube_cronjob_.*", "action": "keep"}
+    relabelings = [
+        _copy("ip", "__address__", "(.+)", f"$1:{_STATE_METRICS.port}"),
+        {"regex": "namespace|pod|container", "action": "labeldrop"},
+        *_set({"instance": name}),
+    ]
+    scrape = {
+        "metricRelabelings": [{"sourceLabels": ["__name__"], **keep}],
+        "relabelings": relabelings,
+    }
+    return _Job(
+        name,
+        name,
+        _STATE_METRICS,
+        {f"{name}.{namespace}.svc.cluster.local": {"instance": name}},
+        namespace=namespace,
+        selector={ROLE_LABEL: name},
+        scrape=scrape,
+        config={"metric_relabel_configs": [{"source_labels": ["__name__"], **keep}]},
+    )
+
+
+def _build_etcd_job(members: Sequence[Machine]) -> _Job:
+    """etcd is no pod on Talos. It runs on the nodes of the API servers, whose pods a monitor can select."""
+    relabelings = [
+        {"sourceLabels": [f"{_POD}container_name"], "regex": "kube-apiserver", "action": "keep"},
+        *_redirect_to_node(_ETCD.port),
     ]
     selector = {"tier": "control-plane"}
     return _Job(
         "etcd",
         "etcd",
         _ETCD,
-        targets,
+        _list_node_targets(members),
         namespace="kube-system",
         selector=selector,
         scrape={"relabelings": relabelings},
@@ -161,12 +244,16 @@ def _build_etcd_job(members: Sequence[Machine]) -> _Job:
 
 @dataclass(frozen=True)
 class MonitoredCluster:
-    """A cluster with `monitoring`, its chain replicas, and the etcd members whose machines meshlab configures."""
+    """A cluster with `monitoring`, its chain replicas, and the etcd members whose machines meshlab configures.
+
+    It `scrapes_kubelets` unless a run may not manage the cluster-wide role that this takes.
+    """
 
     topology: Topology
     monitoring: Monitoring
     replicas: Sequence[ChainReplica]
     etcd: Sequence[Machine]
+    scrapes_kubelets: bool = True
 
     @property
     def _vault_pods(self) -> list[str]:
@@ -181,13 +268,52 @@ class MonitoredCluster:
     def build_scrape_config(self) -> dict[str, Any]:
         """Return a whole configuration file for a Prometheus that runs in the cluster."""
         configs = [self._build_job_config(job) for job in self._list_jobs()]
-        return {"rule_files": [RULES_FILE], "scrape_configs": configs}
+        # Prometheus accepts a pattern that matches no file yet.
+        return {"rule_files": [RULES_FILE, f"{CERTIFICATE_FILE}*"], "scrape_configs": configs}
+
+    def build_certificate_rules(self, expiry: str) -> tuple[Manifest, Manifest] | None:
+        """Return the rule file and the PrometheusRule that record a certificate's expiry; None without Vault."""
+        rules = {"groups": [build_certificate_group(self.topology.name, expiry)]}
+        return (
+            (rules, self._build_object("PrometheusRule", "certificate", rules)) if self._vault_pods else None
+        )
+
+    def build_kubelet_access(self) -> list[Manifest]:
+        """Return the objects that give the kubelets' monitor a token which can only read their metrics."""
+        if not (self.scrapes_kubelets and self.replicas):
+            return []
+        group, namespace = "rbac.authorization.k8s.io", self.monitoring.namespace
+        metadata = {"name": KUBELET_READER, "labels": dict(LABELS)}
+        annotations = {"kubernetes.io/service-account.name": KUBELET_READER}
+        return [
+            {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata | {"namespace": namespace}},
+            {
+                "apiVersion": "v1",
+                "kind": "Secret",
+                "metadata": metadata | {"namespace": namespace, "annotations": annotations},
+                "type": "kubernetes.io/service-account-token",
+            },
+            {
+                "apiVersion": f"{group}/v1",
+                "kind": "ClusterRole",
+                "metadata": metadata,
+                "rules": [{"apiGroups": [""], "resources": ["nodes/metrics"], "verbs": ["get"]}],
+            },
+            {
+                "apiVersion": f"{group}/v1",
+                "kind": "ClusterRoleBinding",
+                "metadata": metadata,
+                "roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": KUBELET_READER},
+                "subjects": [{"kind": "ServiceAccount", "name": KUBELET_READER, "namespace": namespace}],
+            },
+        ]
 
     def _build_job_config(self, job: _Job) -> dict[str, Any]:
         config: dict[str, Any] = {
             "job_name": f"meshlab-{job.name}",
             "scrape_interval": f"{SCRAPE_INTERVAL_S}s",
             "metrics_path": job.endpoint.path,
+            **job.config,
         }
         if job.params:
             config["params"] = dict(job.params)
@@ -257,6 +383,11 @@ class MonitoredCluster:
             if replica.deployment.exporter and has_metrics(replica)
         ]
         jobs += [_build_vault_job(self._vault_pods), _build_etcd_job(self.etcd)]
+        if self.scrapes_kubelets:
+            names = dict.fromkeys(replica.machine for replica in self.replicas)
+            jobs.append(_build_kubelet_job([self.topology.machine(name) for name in names]))
+        if self.topology.backups:
+            jobs.append(_build_state_metrics_job(self.monitoring.namespace))
         return [job for job in jobs if job.targets]
 
     def _get_labels(self, job: _Job) -> dict[str, str]:

@@ -1,21 +1,22 @@
 """Ingress NetworkPolicies for Vault and the blockchain nodes.
 
-The rules filter mostly by port. Sync status is queried through the API server proxy, and a standard policy
-cannot always select the API servers as a source (cilium/cilium#14724; with Calico they use pod network addresses).
-So the ports that they need are open to all, unless a chain is exposed and their addresses are known. Policies do not
-apply to host-network pods such as Solana's.
+The rules filter by port. Those of an exposed chain also filter by source, and must then admit the API servers, through
+whose proxy meshlab reads a replica's head. Policies do not apply to host-network pods such as Solana's.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from copy import deepcopy
 from typing import Any
 
 from meshlab.model.chains import replicas as chain_replicas
 from meshlab.model.components.settings import Monitoring
-from meshlab.model.platform.chain_service import list_sources
+from meshlab.model.platform.chain_service import list_sources, select_exposed_apis
 from meshlab.provision.manifests import chains, endpoints, vault
 from meshlab.provision.manifests.vault import Manifest
+
+CILIUM_POLICY = ("cilium.io/v2", "CiliumNetworkPolicy")
 
 
 def build_vault_policy(monitoring: Monitoring | None = None) -> Manifest:
@@ -32,8 +33,8 @@ def build_service_policy(
 ) -> Manifest | None:
     """Extend a chain's policy to all the APIs of one of its Services.
 
-    If it is exposed, they admit only pods, its sources and the `cluster_sources`, which must include the API servers.
-    Without `cluster_sources`, the RPC port stays open to all.
+    If it is exposed, they admit only pods and the `cluster_sources`, which must include the API servers. The exposed
+    APIs also admit its sources.
     """
     service = selection.service
     if chains.CHAINS[service.role].host_network:
@@ -43,11 +44,13 @@ def build_service_policy(
     apis = _build_ports(("TCP", api.port) for api in selection.apis)
     rules: list[Manifest] = [{"ports": [*apis, *peers]}]
     if exposure := service.expose:
-        public, restricted = ([], apis) if cluster_sources else (apis[:1], apis[1:])
-        blocks = [{"ipBlock": {"cidr": cidr}} for cidr in (*list_sources(exposure), *cluster_sources)]
+        exposed_apis = select_exposed_apis(service.role, exposure, selection.apis)
+        exposed = _build_ports(("TCP", api.port) for api in exposed_apis)
+        internal = [port for port in apis if port not in exposed]
         rules = [
-            {"ports": [*public, *peers]},
-            {"from": [{"namespaceSelector": {}}, *blocks], "ports": restricted},
+            {"ports": peers},
+            {"from": _build_callers((*list_sources(exposure), *cluster_sources)), "ports": exposed},
+            {"from": _build_callers(cluster_sources), "ports": internal},
         ]
     metrics_ports = list(dict.fromkeys(client.metrics.port for client in clients if client.metrics))
     rules += _build_metrics_rules(selection.replicas[0].monitoring, metrics_ports)
@@ -57,6 +60,27 @@ def build_service_policy(
     return _build_policy(
         service.name, chain_replicas.NAMESPACE, labels, *(rule for rule in rules if rule["ports"])
     )
+
+
+def build_cilium_policy(selection: endpoints.ServiceSelection, policy: Manifest) -> Manifest:
+    """Open a Service's APIs to the nodes and the API servers, in addition to what its standard `policy` allows.
+
+    Cilium never matches a node by its address, so a standard policy cannot select one (cilium/cilium#14724).
+    """
+    api_version, kind = CILIUM_POLICY
+    ports = [{"protocol": "TCP", "port": str(api.port)} for api in selection.apis]
+    rule = {"fromEntities": ["host", "remote-node", "kube-apiserver"], "toPorts": [{"ports": ports}]}
+    return {
+        "apiVersion": api_version,
+        "kind": kind,
+        "metadata": deepcopy(policy["metadata"]),
+        "spec": {"endpointSelector": deepcopy(policy["spec"]["podSelector"]), "ingress": [rule]},
+    }
+
+
+def _build_callers(ranges: Iterable[str]) -> list[Manifest]:
+    """Return the peers of a rule that admits all pods and these address ranges."""
+    return [{"namespaceSelector": {}}, *({"ipBlock": {"cidr": cidr}} for cidr in ranges)]
 
 
 def _build_metrics_rules(monitoring: Monitoring | None, ports: Iterable[int]) -> list[Manifest]:

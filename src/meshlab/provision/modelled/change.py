@@ -6,25 +6,27 @@ operations that the change needs are planned in turn, each for the cluster that 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Literal
 
+from meshlab.base.messages.sanitize import join_names
 from meshlab.live.clients import Clients
 from meshlab.live.target import Target
 from meshlab.model import InputError, LiveError, Machine, Topology
 from meshlab.model.chains.replicas import ChainReplica
 from meshlab.model.components import MachineGroup
+from meshlab.model.spec.logins import mask_chain_logins
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.edit_limits import ADDRESS_RANGES, explain_network_edits, replaces_disk
 from meshlab.provision.maintenance.resync import plan_resync
 from meshlab.provision.maintenance.retire import plan_retirement
 from meshlab.provision.maintenance.rotation.seal import plan_reseal
 from meshlab.provision.maintenance.upgrade import SOFTWARE, Software, plan_upgrade
-from meshlab.provision.modelled.cluster import ModelledCluster, select_image_options
+from meshlab.provision.modelled.cluster import ModelledCluster, Object, select_image_options
 from meshlab.provision.modelled.predicted_change import PredictedChange
 from meshlab.provision.modelled.target import build_target
 from meshlab.provision.observed_state import observe_cluster
@@ -38,9 +40,29 @@ from meshlab.provision.systems.chains.existing_data import (
     list_unusable_data,
     require_usable_data,
 )
-from meshlab.provision.workloads import plan_workloads
+from meshlab.provision.workloads import plan_workloads, with_shamir_seal
+from meshlab.review.table import DATA_LOSS_RISK
 
+MIGRATE_SEAL = "--migrate-seal"
+RESYNC = "--resync"
 _REFUSALS = (BadPlan, CannotPlan, InputError, LiveError)
+
+
+@dataclass(frozen=True, kw_only=True)
+class RunningState:
+    """What is known of the running cluster, apart from its spec. By default, it is as that spec would create it.
+
+    Attributes
+    ----------
+    layout_version
+        The Talos version that it was created with.
+    objects
+        Its Kubernetes objects. Those of the chain replicas count, because a spec's defaults can change with meshlab.
+    """
+
+    mode: Mode | None = None
+    layout_version: str = ""
+    objects: Sequence[Object] = ()
 
 
 @dataclass(frozen=True)
@@ -61,16 +83,21 @@ class _Command:
     blocks: bool = False
 
 
-def predict_change(base: Topology | None, spec: Topology) -> PredictedChange:
+def predict_change(
+    base: Topology | None, spec: Topology, running: RunningState = RunningState()
+) -> PredictedChange:
     """Return what applying `spec` does to a healthy cluster that runs `base`. Without a base, no refusal is new."""
     with TemporaryDirectory(prefix="meshlab-model-") as folder:
-        prediction = _Prediction(spec, _get_mode(base or spec), Path(folder))
+        prediction = _Prediction(spec, running.mode or get_default_mode(base or spec), Path(folder))
         if base is None:
             return PredictedChange(old_refusal=prediction.find_refusal(spec))
-        return prediction.predict(base)
+        # An earlier release deployed logins, which a plan now refuses.
+        change = prediction.predict(mask_chain_logins(base), running)
+    return replace(change, unaccepted_loss=_explain_unaccepted_loss(change, base, spec))
 
 
-def _get_mode(topology: Topology) -> Mode:
+def get_default_mode(topology: Topology) -> Mode:
+    """Return the mode in which a spec is brought up, unless the user chooses the other."""
     return "direct" if topology.orchestrator is None else "omni"
 
 
@@ -103,6 +130,7 @@ class _Prediction:
         self._empty_replicas: list[ChainReplica] = []
         self._data_notes: list[str] = []
         self._data_refusals: list[str] = []
+        self._base_refusal = ""
 
     def find_refusal(self, topology: Topology) -> str:
         """Return why a first bring-up of a spec is refused; empty if it is not."""
@@ -114,8 +142,8 @@ class _Prediction:
             return str(error)
         return ""
 
-    def predict(self, base: Topology) -> PredictedChange:
-        cluster = self._build_cluster(base)
+    def predict(self, base: Topology, running: RunningState) -> PredictedChange:
+        cluster = self._build_cluster(base, running.layout_version).with_replicas(running.objects)
         old_refusal = self.find_refusal(self._spec) if cluster.has_only_workloads else ""
         refusals = list(_explain_impossible_edits(base, self._spec))
         pending = [] if refusals else self._list_commands(cluster)
@@ -135,19 +163,23 @@ class _Prediction:
             operations=tuple(operations),
             refusals=(*self._data_refusals, *refusals),
             old_refusal=old_refusal,
+            base_refusal=self._base_refusal,
             empty_replicas=() if refusals else tuple(self._empty_replicas),
             data_notes=tuple(dict.fromkeys(self._data_notes)),
         )
 
     # The cluster before the change
 
-    def _build_cluster(self, base: Topology) -> ModelledCluster:
+    def _build_cluster(self, base: Topology, layout_version: str) -> ModelledCluster:
         """Return the cluster of a spec. If meshlab cannot build it, another tool has, and meshlab its workloads."""
         for has_only_workloads in (False, True):
             cluster = ModelledCluster.create_empty(base, self._mode, has_only_workloads=has_only_workloads)
+            if layout_version:
+                cluster = replace(cluster, initial_talos_version=layout_version)
             try:
                 plan = self._render(cluster, base)
-            except _REFUSALS:
+            except _REFUSALS as error:
+                self._base_refusal = self._base_refusal or str(error)
                 continue
             return cluster.with_spec(base, plan).after(plan)
         return cluster.with_spec(base, ())
@@ -191,8 +223,10 @@ class _Prediction:
         for software in SOFTWARE:
             if _upgrade_spec(base, spec, software) != base:
                 commands.append(_Command(f"--upgrade {software}", partial(self._upgrade, software)))
-        if _list_seals(base) != _list_seals(spec) and _list_seals(spec) and "vault/init" in cluster.steps:
-            commands.append(_Command("--migrate-seal", self._migrate_seal))
+        # In a cluster that meshlab did not create, Vault has the Shamir seal whatever the base says.
+        can_migrate = "vault/init" in cluster.steps and not cluster.has_only_workloads
+        if can_migrate and _list_seals(spec) and _list_seals(base) != _list_seals(spec):
+            commands.append(_Command(MIGRATE_SEAL, self._migrate_seal))
         # Without the base's own steps, every workload would look new.
         if cluster.steps:
             commands += self._list_resyncs(cluster, {machine.name for machine in leaving})
@@ -232,12 +266,16 @@ class _Prediction:
             consensus_clients = [item.program for item in replica.deployment.containers if item.is_consensus]
             if subject.partition(":")[2] not in consensus_clients:
                 self._empty_replicas.append(replica)
-            commands.append(_Command(f"--resync {subject}", partial(self._resync, subject, replica.machine)))
+            commands.append(_Command(f"{RESYNC} {subject}", partial(self._resync, subject, replica.machine)))
         return commands
 
     def _apply(self, cluster: ModelledCluster) -> _Outcome:
         spec, target = self._spec, self._connect(cluster)
-        plan = plan_workloads(spec, target) if cluster.has_only_workloads else plan_bringup(spec, target)
+        if cluster.has_only_workloads:
+            # Another tool may have deployed Vault too, with any seal. So the model does not refuse the spec's.
+            plan = plan_workloads(with_shamir_seal(spec), target)
+        else:
+            plan = plan_bringup(spec, target)
         return _Outcome(plan, lambda: cluster.with_spec(spec, self._render(cluster, spec)).after(plan))
 
     def _retire(self, base: Topology, machine: Machine, cluster: ModelledCluster) -> _Outcome:
@@ -298,11 +336,30 @@ def _list_seals(topology: Topology) -> list[Literal["shamir", "awskms"]]:
     return [workload.seal or "shamir" for workload in topology.workloads if workload.role == "vault"]
 
 
+def _explain_unaccepted_loss(change: PredictedChange, base: Topology, spec: Topology) -> str:
+    """Only a newly accepted risk permits the loss of a last copy. One that the base has was about other data."""
+    new_risks = set(spec.accepted_risks).difference(base.accepted_risks)
+    last_copies = [*_list_dropped_vaults(base, spec), *change.last_copies]
+    if not last_copies or any(risk.rule == DATA_LOSS_RISK for risk in new_risks):
+        return ""
+    return (
+        f"the change removes the last copy of the data of {join_names(last_copies)}. If that is"
+        f" intended, add `{{rule: {DATA_LOSS_RISK}, reason: ...}}` to `accepted-risks`"
+    )
+
+
+def _list_dropped_vaults(base: Topology, spec: Topology) -> list[str]:
+    """Return the Vaults that the change drops. No plan deletes them, but none unseals or backs them up any more."""
+    if any(workload.role == "vault" for workload in spec.workloads):
+        return []
+    return [workload.name for workload in base.workloads if workload.role == "vault"]
+
+
 def _explain_impossible_edits(base: Topology, spec: Topology) -> Iterator[str]:
     """Yield the edits that a running cluster cannot follow, and that only a comparison of the two specs reveals."""
     if base.name != spec.name:
         yield f"`name` changes from {base.name} to {spec.name}, so meshlab would build a second cluster: restore it"
-    if _get_mode(base) != _get_mode(spec):
+    if get_default_mode(base) != get_default_mode(spec):
         yield "a running cluster cannot change between Omni and direct mode: restore `orchestrator`"
     yield from explain_network_edits(base, spec, (*ADDRESS_RANGES, "versions.cni"))
     old_machines = {machine.name: machine for machine in base.machines}

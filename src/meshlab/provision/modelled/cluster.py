@@ -12,6 +12,7 @@ from meshlab.model.spec.talos_options import TalosOptions, resolve_talos_options
 from meshlab.provision.plan.builder import Mode
 from meshlab.provision.plan.machine_settings import PlannedNode
 from meshlab.provision.plan.step import Step
+from meshlab.provision.systems.chains.running import parse_chains
 from meshlab.provision.systems.kubernetes.objects import find_manifest
 
 Object = dict[str, Any]
@@ -97,6 +98,15 @@ class ModelledCluster:
                     machine, versions.talos, versions.kubernetes, image, node
                 )
         return replace(self, topology=topology, steps=steps_by_id, machines=machines)
+
+    def with_replicas(self, objects: Iterable[Object]) -> ModelledCluster:
+        """Return the cluster with the chain replicas among these objects, in place of its own with their names."""
+        parts = []
+        for replica in parse_chains(objects).replicas:
+            parts += [replica.stateful_set, replica.config_map]
+            parts += [part for volume in replica.volumes for part in (volume.claim, volume.volume)]
+        added = {ObjectKey.of(part): dict(part) for part in parts if part}
+        return replace(self, objects={**self.objects, **added})
 
     def after(self, steps: Iterable[Step]) -> ModelledCluster:
         """Return the cluster once these steps have applied and deleted their objects, and retired their machines."""

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Mapping
 from copy import deepcopy
 from typing import Any
 
+from meshlab.base.parsing.coercion import dig
+from meshlab.importers.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.live.chains import get_pinned_machine
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError
-from meshlab.model.parsing.coercion import dig
-from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.provision.modelled.cluster import ModelledCluster, Object, ObjectKey, RunningMachine
 from meshlab.provision.state.ownership import OWNER_ANNOTATION
 

@@ -6,8 +6,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.chains.replicas import ChainReplica
-from meshlab.model.units import humanize_duration
+from meshlab.provision.guard.data import UNLISTED
 from meshlab.provision.maintenance.retire import get_retired_machines
 from meshlab.provision.plan.changes import Change
 from meshlab.provision.plan.data_loss import LAST_COPY, DataLoss
@@ -34,6 +35,10 @@ class PredictedChange:
         Why the change cannot be applied, although the earlier spec can.
     old_refusal
         Why `plan` refuses the spec, if it refuses the earlier one too. Only the workloads are then compared.
+    base_refusal
+        Why `plan` refuses the earlier spec.
+    unaccepted_loss
+        The refusal to remove the last copy of some data, unless the change accepts that risk.
     empty_replicas
         The replicas that start without their chain's data.
     data_notes
@@ -44,8 +49,15 @@ class PredictedChange:
     operations: tuple[str, ...] = ()
     refusals: tuple[str, ...] = ()
     old_refusal: str = ""
+    base_refusal: str = ""
+    unaccepted_loss: str = ""
     empty_replicas: tuple[ChainReplica, ...] = ()
     data_notes: tuple[str, ...] = ()
+
+    @property
+    def problems(self) -> tuple[str, ...]:
+        """Every reason why `check` and `export` refuse the change."""
+        return tuple(dict.fromkeys(filter(None, (*self.refusals, self.unaccepted_loss))))
 
     @property
     def is_empty(self) -> bool:
@@ -89,6 +101,17 @@ class PredictedChange:
     def losses(self) -> list[DataLoss]:
         """The volumes that are erased."""
         return [loss for loss in self._iter_losses() if not loss.name.endswith(_LAST_COPY_SUFFIX)]
+
+    @property
+    def erased(self) -> list[dict[str, str]]:
+        """The erased volumes, and a placeholder for each retired machine without one.
+
+        The model knows only the volumes of Vault and the chains, so such a machine may hold other data.
+        """
+        erased = [{"name": loss.name, "machine": loss.machine} for loss in self.losses]
+        listed = {loss.machine for loss in self.losses}
+        others = [machine for machine in self.retired if machine not in listed]
+        return erased + [{"name": f"{machine}:{UNLISTED}", "machine": machine} for machine in others]
 
     @property
     def last_copies(self) -> list[str]:

@@ -7,6 +7,7 @@ from contextlib import suppress
 from types import SimpleNamespace
 from typing import Any, NamedTuple
 
+from meshlab.base.units import parse_kubernetes_quantity
 from meshlab.live.secret import Secret
 from meshlab.live.talos import image_factory
 from meshlab.live.talos.extensions import SCHEMATIC_ENTRY, parse_schematic_id
@@ -14,7 +15,6 @@ from meshlab.live.talos.patch import Document, PatchError, apply_patch_document
 from meshlab.live.talos.resources import EXTENSION_STATUS, VOLUME_STATUS, ResourceType
 from meshlab.live.talos.volume_formats import read_volume_formats
 from meshlab.model.chains.replicas import list_replicas
-from meshlab.model.units import parse_kubernetes_quantity
 from meshlab.provision.modelled.cluster import ModelledCluster
 from meshlab.provision.plan.machine_settings import PlannedNode
 from meshlab.provision.systems.context import OperationContext
@@ -32,7 +32,9 @@ class _Resource(NamedTuple):
 
 
 class ModelledTalos:
-    """The reads of `TalosClient` that planning needs. A machine that is not a member yet has empty disks."""
+    """The reads of `TalosClient` that planning needs. A machine that is not a member yet has empty disks, and has
+    booted the cluster's Talos version.
+    """
 
     def __init__(self, cluster: ModelledCluster, address: str, context: OperationContext) -> None:
         self._cluster = cluster
@@ -40,7 +42,8 @@ class ModelledTalos:
         self._context = context
 
     def talos_version(self) -> str:
-        return self._cluster.machines_by_address[self._address].talos_version
+        running = self._cluster.machines_by_address.get(self._address)
+        return running.talos_version if running else self._cluster.topology.versions.talos
 
     def machine_configuration(self) -> Secret[str]:
         name = self._cluster.machines_by_address[self._address].machine.name

@@ -9,6 +9,7 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
+from meshlab.base.single_flight import SingleFlightCache
 from meshlab.live.clients import Clients
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
@@ -39,7 +40,6 @@ from meshlab.provision.systems.outcome import Absent, Found, Probe
 from meshlab.provision.systems.session import ModelTarget
 from meshlab.provision.systems.talos.configuration import ApplyConfiguration
 from meshlab.provision.systems.vault.keys import INIT_REPLY
-from meshlab.single_flight import SingleFlightCache
 
 if TYPE_CHECKING:
     from meshlab.live.talos.secrets_bundle import SecretsBundle

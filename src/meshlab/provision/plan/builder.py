@@ -33,8 +33,6 @@ class PlanBuilder:
     topology: Topology
     target: Target
     steps: list[Step] = field(default_factory=list)
-    revoke_root: bool = False
-    """Whether Vault's root token is revoked at the end."""
     left_out: tuple[str, ...] = ()
     """Unreachable machines that a destroy leaves untouched."""
     vault_snapshots: tuple[str, ...] = ()

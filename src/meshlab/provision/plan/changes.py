@@ -80,7 +80,7 @@ def iter_interruptions(plan: Plan, step: Step) -> Iterator[Change]:
     # A replica can have the name of its machine.
     if declared.restarts and declared.restarts == declared.machines and not declared.replica:
         yield from (Change(name, "reboot") for name in declared.restarts)
-    elif declared.upgrades:
+    elif declared.upgrades == "kubernetes":
         yield Change("the control-plane components and kubelets", "restart")
     elif declared.node_action == "drain" and step.intent != "remove":
         yield Change(declared.machine, "stop", "pods")

@@ -22,8 +22,6 @@ NodeAction = Literal["", "drain", "uncordon", "delete"]
 
 CLUSTER_UID = "cluster_uid"
 """The setting that ties a step to a cluster that meshlab does not own."""
-FORCED_DRAIN_SETTING = "forced_drain_s"
-"""The setting of an upgrade through Omni whose blocked drains go ahead after this many seconds."""
 
 
 @dataclass(frozen=True)
@@ -104,8 +102,6 @@ class Declaration:
         Whether it reboots a running machine: on request, or to apply a change of its config or instance type.
     upgrades
         ``talos`` or ``kubernetes``, if it upgrades that software.
-    forced_drain_s
-        The time after which Omni reboots a machine whose drain is blocked; 0 if it never does.
     drains
         Whether its machines are drained first, by the step itself or by Omni.
     node_action
@@ -154,7 +150,6 @@ class Declaration:
     destroys: Destroys | None = None
     reboots: bool = False
     upgrades: str = ""
-    forced_drain_s: float = 0.0
     drains: bool = False
     node_action: NodeAction = ""
     baseline_machines: tuple[str, ...] = ()

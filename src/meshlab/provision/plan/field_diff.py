@@ -8,8 +8,8 @@ from dataclasses import asdict, dataclass
 from itertools import zip_longest
 from typing import Any
 
+from meshlab.base.messages.sanitize import cut_at_difference
 from meshlab.live.secret import Secret
-from meshlab.model.messages.sanitize import cut_at_difference
 from meshlab.provision.plan.step import Cost
 
 MAX_LINE_CHARS = 160
@@ -36,7 +36,7 @@ class FieldDiff:
     effect
         For a setting of a machine config, its `SettingEffect`.
     machines
-        For a config patch in Omni whose change can harm running machines, the machines that it reaches.
+        For a config patch in Omni, the running machines whose settings it changes.
     cost
         How much the change adds to the resource's cost. A saving is negative.
     """

@@ -30,7 +30,7 @@ class PlannedCluster:
     Attributes
     ----------
     registry_logins
-        The registries for which the target has a login. The logins themselves are read when the step runs.
+        The registries in use for which the target has a login. The logins themselves are read when the step runs.
     initial_talos_version
         The version that Omni created the cluster with. It is read from Omni, so no plan stores it.
     """

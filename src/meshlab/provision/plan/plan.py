@@ -13,14 +13,16 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, Literal
 
+from meshlab.base.folders import replace_file
+from meshlab.base.formats import VERSIONS, check_document, make_format_marker
+from meshlab.base.parsing import read_json
+from meshlab.base.version import __version__
 from meshlab.model import InputError, MeshlabError, State, Topology
-from meshlab.model.formats import VERSIONS, check_document, make_format_marker
-from meshlab.model.parsing import read_json
 from meshlab.provision.plan.data_loss import DataLoss, list_last_copies
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.key_recipient import KeyRecipient
 from meshlab.provision.plan.step import Cost, Effect, Step
 from meshlab.provision.plan.unchecked import Unchecked
-from meshlab.version import __version__
 
 Purpose = Literal["bring-up", "destroy", "maintenance", "recovery"]
 """The kind of plan. A recovery is exempt from the quorum guard, because its Raft groups have already lost quorum."""
@@ -103,6 +105,10 @@ class Plan:
     """The spec with the workloads that ran when the plan was made, for the drain preview. It is not saved."""
     losses: tuple[DataLoss, ...] = ()
     """The application data on the machines that the plan wipes or removes."""
+    key_recipients: tuple[KeyRecipient, ...] | None = None
+    """The only machines on premises that the plan may install. None if it has no such step, or did not look."""
+    formattable_disks: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """By machine, the only data disks that the plan lets Talos format. A machine that is not listed has no limit."""
     is_revision_unchecked: bool = field(default=False, compare=False)
     """Whether no lease could be read to show that this copy of the state is the latest. It is not saved."""
     unchecked: tuple[Unchecked, ...] = field(default=(), compare=False)
@@ -318,6 +324,10 @@ class Plan:
             data["unlooked"] = list(self.unlooked)
         if self.losses:
             data["losses"] = [asdict(loss) for loss in self.losses]
+        if self.key_recipients is not None:
+            data["key_recipients"] = list(map(asdict, self.key_recipients))
+        if self.formattable_disks:
+            data["formattable_disks"] = {name: list(disks) for name, disks in self.formattable_disks.items()}
         return data
 
     @classmethod
@@ -329,6 +339,7 @@ class Plan:
             DataLoss(**{**loss, "other_copies": tuple(loss["other_copies"])})
             for loss in data.get("losses", ())
         )
+        recipients = data.get("key_recipients")
         return cls(
             name=data["name"],
             purpose=data["purpose"],
@@ -347,6 +358,10 @@ class Plan:
             unlooked=tuple(data.get("unlooked", ())),
             format=_detect_format(data),
             losses=losses,
+            key_recipients=None if recipients is None else tuple(KeyRecipient(**item) for item in recipients),
+            formattable_disks={
+                name: tuple(disks) for name, disks in data.get("formattable_disks", {}).items()
+            },
             unchecked=tuple(map(Unchecked.from_dict, data.get("unchecked", ()))),
             done_once=tuple(data.get("done_once", ())),
             release=str(data.get("release", "")),
@@ -354,8 +369,6 @@ class Plan:
 
     def save(self, path: str | Path) -> None:
         """Write the plan as JSON, atomically."""
-        path = Path(path)
-        temporary = path.with_suffix(".new")
         header = {"hash": self.hash, "format": make_format_marker("plan", self.format)}
         notes = {
             "unchecked": list(map(asdict, self.unchecked)),
@@ -364,8 +377,7 @@ class Plan:
             "release": self.release,
         }
         document = header | self._to_hashed_dict() | {key: value for key, value in notes.items() if value}
-        temporary.write_text(json.dumps(document, indent=1))
-        temporary.replace(path)
+        replace_file(Path(path), json.dumps(document, indent=1))
 
     @classmethod
     def load(cls, path: str | Path) -> Plan:

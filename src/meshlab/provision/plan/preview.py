@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Literal
 
+from meshlab.base.units import humanize_duration
 from meshlab.live.talos.setting_effects import EFFECT_DESCRIPTIONS
-from meshlab.model.units import humanize_duration
 from meshlab.provision.plan.changes import RESTARTING_EFFECTS, list_lost, sort_edits
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step

@@ -14,12 +14,12 @@ from meshlab.importers.configs.kubernetes.controllers import pod_sets
 from meshlab.importers.configs.kubernetes.objects import Index
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.extend import extend_and_map_names
+from meshlab.importers.snapshot import Record, Snapshot
 from meshlab.model import Topology, Workload
 from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.components import Application
 from meshlab.model.health.serving import list_dependency_edges
 from meshlab.model.platform.platform import ServingGroup
-from meshlab.model.snapshot import Record, Snapshot
 from meshlab.provision.protection.running_chains import find_running_chains
 from meshlab.provision.systems.kubernetes.baseline import is_chain_object, is_ready
 

@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 
+from meshlab.base.messages.sanitize import join_names, join_truncated
+from meshlab.importers.snapshot import Record, Snapshot
 from meshlab.model import InputError, Topology
-from meshlab.model.messages.sanitize import join_names, join_truncated
-from meshlab.model.snapshot import Record, Snapshot
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.protection.applications import RunningApplications, unbind_unready_pods

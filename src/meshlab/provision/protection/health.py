@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
+from meshlab.importers.snapshot import Snapshot
 from meshlab.model import Topology
 from meshlab.model.platform.health_checks import ExpressionError, HealthCheck
-from meshlab.model.snapshot import Snapshot
 from meshlab.provision.protection.rule import Objection
 from meshlab.provision.systems.permissions import get_resource_name
 

@@ -20,10 +20,10 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.importers.configs.normalize import normalize_name
+from meshlab.importers.snapshot import Snapshot
 from meshlab.live import permission
 from meshlab.model import MeshlabError, Topology
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.snapshot import Snapshot
 from meshlab.provision.drain_preview import is_reboot
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step

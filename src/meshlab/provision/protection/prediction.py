@@ -12,12 +12,8 @@ from dataclasses import dataclass, replace
 
 from meshlab.model import Topology, Workload
 from meshlab.model.chains.recovery import estimate_recovery
-from meshlab.model.components import Orchestrator
 from meshlab.model.platform.chain_service import ChainService
 from meshlab.model.platform.platform import ServingGroup
-from meshlab.model.units import humanize_duration
-from meshlab.parameters import Parameters
-from meshlab.parameters.pod_timing import PodTiming
 from meshlab.provision.drain_preview import NodeDrain, preview_drains
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.protection.applications import (
@@ -26,7 +22,8 @@ from meshlab.provision.protection.applications import (
     list_ready_machines,
     list_services,
 )
-from meshlab.simulate.layers.chains import compute_catch_up_time, count_blocks
+from meshlab.simulate.parameters import Parameters
+from meshlab.simulate.parameters.pod_timing import PodTiming
 
 
 @dataclass(frozen=True)
@@ -162,37 +159,17 @@ def _iter_unprotected_chains(
     drains = [drain for drain in drains if plan[drain.steps[0]].until]
     if not drains:
         return
-    timeout_s = plan[drains[0].steps[0]].declaration.forced_drain_s
     machines = {machine for drain in drains for machine in drain.machines}
     for chain in topology.platform.chain_services:
         if len(machines.intersection(chain.machines)) < 2:
             continue
         node_s = _estimate_node_downtime(plan, drains[0])
-        # The next drain starts once the node is Ready, or at the same time if workers are upgraded in parallel.
-        overlap_s = _estimate_chain_recovery(topology, chain.main, node_s)
-        if count_parallel_workers(topology) > 1:
-            overlap_s += node_s
+        # The next drain starts once the node is Ready.
+        overlap_s = estimate_recovery(topology, chain.main).compute_restart_s(node_s)
         has_budget = any(step.id == f"kubernetes/{chain.main.name}-budget" for step in plan)
         budget = chain.budget if has_budget else None
         if not budget or budget.count_desired_pods(chain.replica_count) < chain.needed:
             yield chain, "no PodDisruptionBudget keeps enough replicas Ready", round(overlap_s, 1)
-        elif timeout_s:
-            risk = f"Talos before 1.13 reboots anyway after a drain of {humanize_duration(timeout_s)}"
-            yield chain, risk, round(max(0.0, overlap_s - timeout_s), 1)
-
-
-def count_parallel_workers(topology: Topology) -> int:
-    """Return how many workers Omni upgrades at once."""
-    return max((omni.workers_at_once for omni in topology.get_components(Orchestrator)), default=1)
-
-
-def _estimate_chain_recovery(topology: Topology, chain: Workload, downtime_s: float) -> float:
-    """Return the median time from a replica's start until it is back at the head."""
-    parameters = Parameters.defaults()
-    recovery = estimate_recovery(topology, chain)
-    start_s, rate = recovery.warm_restart.quantile(0.5), recovery.catch_up.quantile(0.5)
-    lag_blocks = count_blocks(0.0, downtime_s + start_s, chain.role, parameters)
-    return start_s + compute_catch_up_time(lag_blocks, 0.0, chain.role, parameters, rate)
 
 
 def _iter_pod_downtimes(
@@ -203,7 +180,7 @@ def _iter_pod_downtimes(
         workload = topology.workload(pod.workload)
         delay_s = _estimate_move(workload, drain, timing) if pod.outcome == "moves" else node_downtime_s
         startup_s = (
-            _estimate_chain_recovery(topology, workload, delay_s)
+            estimate_recovery(topology, workload).compute_restart_s(delay_s)
             if workload.is_blockchain
             else timing.draw_startup(workload)
         )

@@ -15,11 +15,11 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
+from meshlab.importers.snapshot import Snapshot
 from meshlab.model import Topology, Workload
 from meshlab.model.chains.replicas import NAMESPACE, as_designed
 from meshlab.model.platform.chain_data import ChainData
 from meshlab.model.platform.chain_service import ChainService
-from meshlab.model.snapshot import Snapshot
 from meshlab.provision.manifests.chains import MODE_ANNOTATION
 from meshlab.provision.systems.chains.head_watch import FreshBlocks
 from meshlab.provision.systems.chains.running import DeployedChains, DeployedReplica, parse_snapshot

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.units import humanize_duration
 from meshlab.model import Topology
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.model.units import humanize_duration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import format_estimate
-from meshlab.provision.protection.applications import is_replicated_and_stateful, list_services
+from meshlab.provision.protection.applications import (
+    is_replicated_and_stateful,
+    list_ready_machines,
+    list_services,
+)
 from meshlab.provision.protection.health import list_health_checks
 from meshlab.provision.protection.observation import ObservedInterruption
 from meshlab.provision.protection.prediction import PredictedInterruption, predict_interruptions
@@ -34,10 +38,10 @@ def format_protection_notices(plan: Plan, topology: Topology) -> list[str]:
     lines += _describe_waits(plan)
     lines += _describe_required_checks(topology)
     # Within such a step, Omni goes from one machine to the next, and the guard cannot hold it back.
-    omni_sets_pace = any(guarded.step.until for guarded in guarded_steps)
-    if omni_sets_pace:
-        lines += _warn_unprotected(plan.observed_topology or topology)
-    return lines
+    paced_by_omni = {
+        machine for guarded in guarded_steps if guarded.step.until for machine in guarded.machines
+    }
+    return lines + _warn_unprotected(plan.observed_topology or topology, paced_by_omni)
 
 
 def _describe_interruptions(predictions: Sequence[PredictedInterruption]) -> list[str]:
@@ -103,11 +107,12 @@ def _format_prediction(prediction: PredictedInterruption) -> str:
     return f"{prediction.application} {format_estimate(prediction.seconds)} ({machines})"
 
 
-def _warn_unprotected(topology: Topology) -> list[str]:
+def _warn_unprotected(topology: Topology, machines: set[str]) -> list[str]:
     unprotected = [
         group.name
         for group in list_services(topology)
         if is_replicated_and_stateful(group)
+        and sum(machine in machines for machine in list_ready_machines(group)) > 1
         and group.members[0].role != "vault"  # The upgrade applies its budget.
         and topology.platform.get_budget(group.members[0]) is None
     ]

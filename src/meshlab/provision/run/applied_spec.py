@@ -17,13 +17,14 @@ from datetime import UTC, datetime
 
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
-from meshlab.model.spec import load
+from meshlab.model.components import Versions
+from meshlab.model.spec import load_stored
 from meshlab.model.spec.talos_options import without_patches
 from meshlab.provision.plan.changes import Change
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.restart_causes import RestartCause, find_restart_causes
 from meshlab.provision.run.spec_edits import CLUSTER, Components, compare_components, read_components
-from meshlab.provision.state.journal import JournalRun
+from meshlab.provision.state.journal import Journal, JournalRun
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.chains.disruptions import EraseVolumes
@@ -122,12 +123,38 @@ def find_spec_edits(plan: Plan, topology: Topology, target: Target | None) -> Sp
     )
 
 
-def _list_earlier_runs(workspace: Workspace, plan: Plan) -> list[JournalRun]:
-    """Return the applies and operations before a plan, without those of a destroyed cluster of the same name."""
-    # A run's id is PURPOSE-LIFE-SERIAL-HASH. `life` counts the destroys, and `serial` orders the runs.
-    prefixes = (f"bring-up-{plan.life}-", f"maintenance-{plan.life}-")
+def read_applied_versions(workspace: Workspace) -> Versions | None:
+    """Return the versions that the cluster has after its stored runs; None if no run has applied a spec.
+
+    An unfinished apply counts, because it may have installed machines. Only an upgrade changes a version after that.
+    """
     with workspace.open_journal() as journal:
-        return [run for run in journal.runs() if run.run.startswith(prefixes) and run.serial < plan.serial]
+        runs = _list_runs(journal, journal.read_generation())
+    upgrades: dict[str, str] = {}
+    applied = None
+    for run in sorted(runs, key=lambda run: -run.serial):
+        files = workspace.run(run.run)
+        plan = Plan.load(files.plan)
+        if plan.purpose == "bring-up":
+            applied = load_stored(files.topology).versions
+        elif run.outcome is Outcome.DONE:
+            for key in (field.removeprefix("versions.") for field in _list_upgraded(plan)):
+                upgrades.setdefault(key, getattr(load_stored(files.topology).versions, key))
+        if _is_full(plan):
+            break
+    return applied.state(**upgrades) if applied else None
+
+
+def _list_earlier_runs(workspace: Workspace, plan: Plan) -> list[JournalRun]:
+    with workspace.open_journal() as journal:
+        return [run for run in _list_runs(journal, plan.life) if run.serial < plan.serial]
+
+
+def _list_runs(journal: Journal, life: int) -> list[JournalRun]:
+    """Return the applies and operations, without those of a destroyed cluster of the same name."""
+    # A run's id is PURPOSE-LIFE-SERIAL-HASH. `life` counts the destroys, and `serial` orders the runs.
+    prefixes = (f"bring-up-{life}-", f"maintenance-{life}-")
+    return [run for run in journal.runs() if run.run.startswith(prefixes)]
 
 
 def _iter_since_full_run(workspace: Workspace, runs: Sequence[JournalRun]) -> Iterator[_StoredRun]:
@@ -138,7 +165,7 @@ def _iter_since_full_run(workspace: Workspace, runs: Sequence[JournalRun]) -> It
         files = workspace.run(run.run)
         plan = Plan.load(files.plan)
         if plan.purpose == "bring-up" or _list_upgraded(plan) or _list_retired(plan) or _list_resynced(plan):
-            yield _StoredRun(plan, load(files.topology), run.finished or run.started)
+            yield _StoredRun(plan, load_stored(files.topology), run.finished or run.started)
         if _is_full(plan):
             return
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping
 
-from meshlab.model.messages.sanitize import format_count
+from meshlab.base.messages.sanitize import format_count
 from meshlab.provision.guard.rule import GuardVerdict, format_ruling
 from meshlab.provision.plan.data_loss import format_data_losses
 from meshlab.provision.plan.plan import Plan
@@ -15,7 +15,7 @@ from meshlab.provision.run.change_summary import format_plan_changes
 from meshlab.provision.run.change_summary import list_writes as list_writes
 from meshlab.provision.run.stops import is_irreversible
 from meshlab.provision.run.timelines import estimate_remaining_s
-from meshlab.provision.systems.workloads import get_server
+from meshlab.provision.systems.workloads import get_server, is_workloads_plan
 
 RULING_DESCRIPTIONS = {
     "not-founded": "affects a voter of a Raft group that is not bootstrapped yet",
@@ -61,8 +61,14 @@ def format_changes(
     return lines
 
 
+def format_preview_title(plan: Plan) -> str:
+    """Name a plan that was not compared with a live cluster. Which of its steps change something is unknown."""
+    mode = "" if is_workloads_plan(plan) else f", {plan.mode} mode"
+    return f"{plan.name} (offline preview{mode}): {len(plan)} steps"
+
+
 def format_cautions(plan: Plan) -> list[str]:
-    """Return the caution of each change or check that has one, and the data that the plan destroys."""
+    """Return the caution of each change or check, the data that the plan destroys, and who gets the cluster's keys."""
     steps = [*plan.changes, *(step for step in plan if step.intent == "check")]
     cautions = dict.fromkeys(step.caution for step in steps if step.caution)
     lines = []
@@ -70,7 +76,19 @@ def format_cautions(plan: Plan) -> list[str]:
         is_part_of_another = any(other.endswith(f". {caution}") for other in cautions)
         if not is_part_of_another:
             lines.append(f"caution: {caution}")
-    return lines + format_data_losses(plan.losses)
+    return lines + format_data_losses(plan.losses) + format_hardware(plan)
+
+
+def format_hardware(plan: Plan) -> list[str]:
+    """Return each machine on premises that the plan installs, and each data disk that it lets Talos format."""
+    lines = []
+    if plan.key_recipients:
+        lines.append("These machines get the cluster's keys. Compare each with its console:")
+        lines += [f"  {recipient.describe(plan.mode)}" for recipient in plan.key_recipients]
+    if any(plan.formattable_disks.values()):
+        lines.append("Talos may format these disks, even with whole-disk NTFS or mdraid:")
+        lines += [f"  {name}: {', '.join(disks)}" for name, disks in plan.formattable_disks.items() if disks]
+    return lines
 
 
 def format_change_count(plan: Plan) -> str:

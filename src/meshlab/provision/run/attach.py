@@ -21,10 +21,12 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from meshlab.base.folders.durable import make_folder, sync
+from meshlab.base.units import humanize_duration
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Timeline, Topology
+from meshlab.model.spec.logins import mask_chain_logins
 from meshlab.model.spec.talos_options import without_patches
-from meshlab.model.units import humanize_duration
 from meshlab.provision.guard.live_membership import open_live_guard
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
@@ -36,10 +38,9 @@ from meshlab.provision.run.stops import StopPoints, check_stop, next_steps, upda
 from meshlab.provision.run.timelines import build_executed_timeline
 from meshlab.provision.state.approval import Approval, NotApproved, consume, format_approval_phrase
 from meshlab.provision.state.client_requirements import require_clients
-from meshlab.provision.state.durable import make_folder, sync
 from meshlab.provision.state.hung_writer import protect_this_process
 from meshlab.provision.state.journal import Journal
-from meshlab.provision.state.lease import Busy, is_runner_alive, is_runner_hung
+from meshlab.provision.state.lease import is_runner_alive, is_runner_hung
 from meshlab.provision.state.records import Outcome, Record, RecordKind
 from meshlab.provision.state.seal import seal, verify
 from meshlab.provision.state.secret_store import SecretStore
@@ -137,7 +138,9 @@ def start_or_attach(
                 consume(approval, plan, journal, plan.run)
                 seal(journal, store)
             store_patches(plan, store)
-            _write_run_directory(workspace.run(plan.run), plan, without_patches(topology), target)
+            _write_run_directory(
+                workspace.run(plan.run), plan, mask_chain_logins(without_patches(topology)), target
+            )
             update_stops(workspace.run(plan.run), plan, lambda _: stops)
             journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
         if override is not None:
@@ -520,25 +523,10 @@ def find_open_plan(target: Target, cluster: str, matches: Callable[[Plan], bool]
 
 def attach(target: Target, cluster: str, run: str, *, runner: Sequence[str] = RUNNER_COMMAND) -> RunHandle:
     """Attach to a run by id, using its saved plan and topology."""
-    from meshlab.model.spec import load
+    from meshlab.model.spec import load_stored
 
     directory = Workspace(target.cluster_directory(cluster)).run(run)
-    return RunHandle(Plan.load(directory.plan), load(directory.topology), target, runner)
-
-
-def abandon(target: Target, cluster: str, run: str) -> None:
-    """Close an unfinished run permanently. Its changes remain, and the next plan adopts them.
-
-    Raises
-    ------
-    Busy
-        Its runner is active.
-    """
-    workspace = Workspace(target.cluster_directory(cluster))
-    if is_runner_alive(workspace):
-        raise Busy(f"run {run} is still active; stop it first with `meshlab pause SPEC --stop`")
-    with Journal(workspace.journal) as journal:
-        journal.supersede(run, "abandoned by the operator")
+    return RunHandle(Plan.load(directory.plan), load_stored(directory.topology), target, runner)
 
 
 def _supersede_other_runs(journal: Journal, workspace: Workspace, current_run: str) -> None:

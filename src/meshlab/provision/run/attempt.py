@@ -17,7 +17,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 
-from meshlab.model.errors import LiveError
+from meshlab.base.errors import LiveError
 from meshlab.provision.guard.data import DestroyGate, guard_data
 from meshlab.provision.guard.gate import QuorumGate, StepRefused
 from meshlab.provision.ownership import check_step

@@ -12,8 +12,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain
 
+from meshlab.base.messages.sanitize import cut_at_difference, format_count, join_truncated, sanitize_text
 from meshlab.live.talos.setting_effects import SettingEffect
-from meshlab.model.messages.sanitize import cut_at_difference, format_count, join_truncated, sanitize_text
 from meshlab.provision.plan.changes import (
     LABEL_RANK,
     LAST_COPY_PREFIX,
@@ -219,7 +219,7 @@ def _is_first_bring_up(plan: Plan) -> bool:
 
 def _format_bill(plan: Plan) -> list[str]:
     if plan.monthly_cost or plan.unpriced or plan.unreachable_cost:
-        return [f"Bill: {format_plan_cost(plan)}."]
+        return [f"Bill, for AWS only: {format_plan_cost(plan)}."]
     return ["Bill: no change in AWS charges."]
 
 

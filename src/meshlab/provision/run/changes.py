@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from meshlab.model.messages.sanitize import format_count
+from meshlab.base.messages.sanitize import format_count
 from meshlab.provision.plan.changes import sort_edits
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.plan import Plan

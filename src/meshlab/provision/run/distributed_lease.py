@@ -18,8 +18,8 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, Literal, NamedTuple
 
+from meshlab.base.units import humanize_duration
 from meshlab.model import LiveError, MeshlabError
-from meshlab.model.units import humanize_duration
 from meshlab.provision.run.lease_backends import PLAN_ANNOTATION, LeaseBackend, LeaseForbidden
 from meshlab.provision.run.staleness import LocalCopy
 from meshlab.provision.state.journal import Fenced, JournalError
@@ -145,8 +145,8 @@ class DistributedLease:
     get_copy
         Returns the revision to compare with the lease's, and to record in it.
     required
-        Whether an unreachable backend stops the run. The cluster's own leases cannot be required, because a
-        bring-up or a recovery has to work without them.
+        Whether an unreachable backend stops every request of the run. For the cluster's own leases,
+        `lease_requirement` decides for each step instead, because a bring-up or a recovery has to work without them.
     """
 
     def __init__(
@@ -227,9 +227,28 @@ class DistributedLease:
         return self._acquired
 
     @property
+    def backend(self) -> LeaseBackend:
+        return self._backend
+
+    @property
+    def error(self) -> MeshlabError | None:
+        """The backend's last failure."""
+        return self._error
+
+    @property
+    def is_configured(self) -> bool:
+        """False for the Lease of a cluster that has no kubeconfig."""
+        return self._acquired or not isinstance(self._error, SecretStoreError)
+
+    @property
     def is_unreachable(self) -> bool:
-        """Whether the backend failed, other than for a cluster that has no kubeconfig yet."""
-        return not (self._acquired or isinstance(self._error, SecretStoreError))
+        """Whether the backend is configured, and has never granted the lease."""
+        return self.is_configured and not self._acquired
+
+    def is_held(self) -> bool:
+        """Return whether the lease is ours. It is renewed first, unless that has happened recently."""
+        is_fresh = self._acquired and self._get_age_s() <= self._lease_s / 2
+        return is_fresh or self.try_acquire_or_renew() == "ours"
 
     def renew_soon(self) -> None:
         """Record a new revision without waiting for the next renewal."""

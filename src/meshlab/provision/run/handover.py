@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from datetime import UTC, datetime
 
+from meshlab.base.parsing import read_json
 from meshlab.live.target import Target
 from meshlab.model import InputError, LiveError, MeshlabError, Topology
-from meshlab.model.parsing import read_json
 from meshlab.provision.run.distributed_lease import LEASE_S, DistributedLease, get_other_holder
 from meshlab.provision.run.lease_backends import BucketLeaseBackend
 from meshlab.provision.run.staleness import iter_recorded_revisions, require_current
@@ -22,12 +22,12 @@ from meshlab.provision.state.shared.sync import (
     SyncRecord,
     require_own_directory,
 )
-from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
+from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore, rotate_keys
 from meshlab.provision.state.workspace import Workspace
 
 NO_LEASE_WARNING = (
     "warning: the cluster's lease is unreachable, so a newer copy of the state, or a run from such a copy, would go"
-    " unnoticed. Make sure that nobody else is changing this cluster"
+    " unnoticed. Only a recovery changes the cluster without it: make sure that nobody else runs one"
 )
 
 
@@ -158,11 +158,14 @@ def share_state(
     discard_local
         Continue from the bucket's version, although this copy has changes that it lacks.
     new_key
-        Encrypt with a new data key, under the target's present KMS key and passphrase.
+        Encrypt with a new data key, under the target's present KMS key and passphrase. Also replace the keys for
+        new snapshots, which is all that happens without a bucket.
     from_other_target
         The user has named the directory, so its runs may have used another target.
     """
     with open_shared_state(target, topology.name) as shared:
+        if shared is None and new_key:
+            return _rotate_local_keys(topology, target)
         if shared is None:
             raise InputError.single(
                 "share", "the target names no bucket", 'add "state": "s3://BUCKET/PREFIX" to the target file'
@@ -185,8 +188,23 @@ def share_state(
                 Revision.read(store).superseding(local).save(store)
             require_current(topology, target)
             revision = shared.upload()
+            # Only now that the bucket has the new data key can no later upload give these keys to the old one.
+            if new_key and rotate_keys(store):
+                revision = shared.upload()
             EncryptedSnapshotStore(workspace, store, target).upload_missing()
             return revision
+
+
+def _rotate_local_keys(topology: Topology, target: Target) -> Revision:
+    workspace = Workspace.locate(target, topology.name)
+    if not workspace.secret_store.exists():
+        hint = "pass the cluster's target with --target"
+        raise InputError.single(workspace.directory, f"there is no state of {topology.name}", hint)
+    require_current(topology, target)
+    store = SecretStore.for_workspace(workspace)
+    with exclude_runners(workspace):
+        rotate_keys(store)
+        return Revision.read(store).advance(secrets.token_hex(6), workspace, store)
 
 
 def _require_same_target(workspace: Workspace, target: Target) -> None:

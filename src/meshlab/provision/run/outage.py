@@ -6,7 +6,7 @@ import threading
 import time
 from collections.abc import Callable
 
-from meshlab.model.units import humanize_duration
+from meshlab.base.units import humanize_duration
 from meshlab.provision.state.shared.sync import BucketOutage, BucketUnavailable
 
 RETRY_S = 5.0

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from meshlab.model.messages.sanitize import join_truncated
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.provision.plan.changes import iter_interruptions
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step

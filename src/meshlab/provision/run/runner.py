@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from types import FrameType
 
-from meshlab.gc_tuning import reduce_gc_frequency
+from meshlab.base.gc_tuning import reduce_gc_frequency
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, InputError, MeshlabError, Topology
 from meshlab.provision.compare import has_only_checks
@@ -37,6 +37,7 @@ from meshlab.provision.run.lease_backends import (
     has_aws_steps,
     needs_aws_lease,
 )
+from meshlab.provision.run.lease_requirement import require_lease
 from meshlab.provision.run.outage import wait_for_bucket
 from meshlab.provision.run.status import format_lease_status
 from meshlab.provision.run.stops import StopPoints
@@ -128,7 +129,16 @@ def execute_run(
             Connections(target, plan.cluster, store) as connections,
             open_shared_state(target, plan.cluster) as shared,
         ):
-            context = OperationContext(target, plan.cluster, store, connections, journal, stop=stop)
+            context = OperationContext(
+                target,
+                plan.cluster,
+                store,
+                connections,
+                journal,
+                stop=stop,
+                key_recipients=plan.key_recipients,
+                formattable_disks=plan.formattable_disks,
+            )
             describe_progress = partial(format_lease_status, plan, journal)
             checkpoints = Checkpoints(plan, target, workspace, store, shared)
             cluster_leases = [
@@ -139,6 +149,11 @@ def execute_run(
             distributed_leases = [*bucket_leases, *cluster_leases]
 
             def on_boundary(name: str, step: str) -> None:
+                if name == "before-intent":
+                    is_foreign = connections.is_foreign_cluster
+                    require_lease(
+                        plan, plan[step], journal, distributed_leases, is_foreign_cluster=is_foreign
+                    )
                 checkpoints.on_boundary(name, step)
                 boundary(name, step)
 
@@ -282,9 +297,9 @@ def _select_lease_backends(plan: Plan, topology: Topology, connections: Connecti
 
 
 def _load_topology(directory: RunDirectory) -> Topology:
-    from meshlab.model.spec import load
+    from meshlab.model.spec import load_stored
 
-    return load(directory.topology)
+    return load_stored(directory.topology)
 
 
 if __name__ == "__main__":

@@ -5,9 +5,9 @@ from __future__ import annotations
 import threading
 from contextlib import suppress
 
+from meshlab.base.folders.durable import replace_durably
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError
-from meshlab.provision.state.durable import replace_durably
 from meshlab.provision.state.workspace import RunDirectory
 
 POLL_S = 0.1

@@ -8,9 +8,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
+from meshlab.base.masking.text import mask_argument, mask_text
+from meshlab.importers.snapshot.changes.fields import Fields, flatten
 from meshlab.model import Topology
-from meshlab.model.masking.text import mask_argument, mask_text
-from meshlab.model.snapshot.changes.fields import Fields, flatten
 from meshlab.model.spec.inline_patch import InlinePatch
 from meshlab.model.spec.writing.write import to_spec_dict
 from meshlab.provision.plan.changes import Change, rank_field

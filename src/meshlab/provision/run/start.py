@@ -19,6 +19,7 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import RunHandle, attach, list_open_runs, start_or_attach
 from meshlab.provision.run.checkpoints import describe_offline_refusal
 from meshlab.provision.run.handover import NO_LEASE_WARNING
+from meshlab.provision.run.lease_requirement import LEASE_CHECK, record_waiver
 from meshlab.provision.run.staleness import require_current
 from meshlab.provision.run.stops import check_stop
 from meshlab.provision.state.approval import (
@@ -79,7 +80,7 @@ def start_if_new(
     override
         The phrase that overrides the guard.
     skip_checks
-        Ids of preflight checks whose failure only warns.
+        Ids of preflight checks whose failure only warns. ``lease`` lets the run proceed without its lease.
     replace_paused
         Stop a paused run of another plan, once this one is approved.
     report
@@ -98,6 +99,9 @@ def start_if_new(
     check_stop(plan, pause_options.until, pause_options.step)
     _require_current_state(handle, report)
     is_new = not handle.started
+    skip_checks = [skip_checks] if isinstance(skip_checks, str) else list(skip_checks)
+    waives_lease = LEASE_CHECK in skip_checks
+    skip_checks = [name for name in skip_checks if name != LEASE_CHECK]
     phrase = offered_phrase
     if plan.empty and split_phrase(phrase or "")[0] != format_approval_phrase(plan):
         phrase = None  # a repeated command still carries the phrase of the plan that did the work
@@ -107,6 +111,8 @@ def start_if_new(
         _require_phrase(override, plan, "override")
     if not is_new:
         _extend_consent(handle, phrase, override)
+        if waives_lease:
+            _waive_lease(handle)
         return False
     if plan.changes:
         with show_activity("running the preflight checks"):
@@ -133,8 +139,15 @@ def start_if_new(
         _require_current_state(handle, _discard)
     if replace_paused:
         _end_paused_runs(handle)
+    if waives_lease:
+        _waive_lease(handle)
     _approve_and_start(handle, phrase, override, pause_options)
     return True
+
+
+def _waive_lease(handle: RunHandle) -> None:
+    with Workspace.locate(handle.target, handle.plan.cluster).open_journal() as journal:
+        record_waiver(handle.plan, journal)
 
 
 def _require_current_state(handle: RunHandle, report: LineReporter) -> None:

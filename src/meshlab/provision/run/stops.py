@@ -7,13 +7,13 @@ from collections.abc import Callable, Collection
 from dataclasses import asdict, dataclass
 from typing import NamedTuple
 
+from meshlab.base.folders.durable import replace_durably
+from meshlab.base.messages.suggestions import suggest_names
+from meshlab.base.parsing import read_json
 from meshlab.model import InputError
-from meshlab.model.messages.suggestions import suggest_names
-from meshlab.model.parsing import read_json
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.plan.traits import Trait
-from meshlab.provision.state.durable import replace_durably
 from meshlab.provision.state.workspace import RunDirectory
 from meshlab.provision.systems.omni.clusters import SyncOmniCluster
 from meshlab.provision.systems.vault.operations import UnsealVault

@@ -9,7 +9,7 @@ from typing import Any
 
 from meshlab.model import Topology
 from meshlab.model.constraints import parse_taint
-from meshlab.model.messages.replacement import APPLY
+from meshlab.model.worker_replacement import APPLY
 from meshlab.provision.edit_limits import describe_partial_edits, list_replicas_on_new_disks
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.applied_spec import SpecEdits, find_spec_edits

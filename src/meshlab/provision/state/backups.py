@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
+from meshlab.base.folders.durable import replace_durably
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.live.secret import Secret
 from meshlab.model import InputError
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.provision.state.durable import replace_durably
 from meshlab.provision.state.lease import exclude_runners
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.revision import Revision, fingerprint_entries, get_owner

@@ -81,7 +81,7 @@ def _require_omni_role(plan: Plan, target: Target) -> None:
         return
     try:
         with Connections.read_only(target, plan.cluster) as connections, connections.omni() as omni:
-            role = check_role(omni, "Operator")
+            role = check_role(omni)
     except LiveError:  # the steps that need Omni retry and report this
         return
     if role.status == "fail":

@@ -12,15 +12,15 @@ from contextlib import ExitStack, contextmanager
 from types import TracebackType
 from typing import TYPE_CHECKING, NamedTuple
 
+from meshlab.base.errors import LiveError
+from meshlab.base.single_flight import SingleFlightCache
 from meshlab.live.access.router import AccessRouter
 from meshlab.live.circuit_breaker import CircuitBreaker, get_shared_breaker
 from meshlab.live.clients import BOUND_VAULT_TOKEN, SYSTEMS, Clients, describe_unbound
 from meshlab.live.errors import NoRouteError
 from meshlab.live.target import Target
-from meshlab.model.errors import LiveError
 from meshlab.provision.state.secret_store import SecretStore, SecretStoreError
 from meshlab.provision.state.workspace import Workspace
-from meshlab.single_flight import SingleFlightCache
 
 if TYPE_CHECKING:
     import ssl
@@ -58,10 +58,10 @@ class _Parsed[T](NamedTuple):
 
 
 def _read_kubeconfig_file(kubeconfig: str) -> Secret[bytes]:
+    from meshlab.base.errors import InputError
+    from meshlab.base.parsing import read_bytes
     from meshlab.live.kubernetes import KubernetesError
     from meshlab.live.secret import Secret
-    from meshlab.model.errors import InputError
-    from meshlab.model.parsing import read_bytes
 
     hint = "check `kubeconfig` in the target file; `meshlab plan --policy` lists the required permissions"
     try:

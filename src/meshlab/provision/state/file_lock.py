@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 
-from meshlab.model.environment.extras import UnsupportedPlatform
+from meshlab.base.environment.extras import UnsupportedPlatform
 
 CHANGING_A_CLUSTER = "changing a cluster or its state"
 """The feature that `UnsupportedPlatform` names on Windows."""

@@ -19,8 +19,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.formats import VERSIONS, check_format
 from meshlab.model import LiveError
-from meshlab.model.formats import VERSIONS, check_format
 from meshlab.provision.state import hash_chain
 from meshlab.provision.state.hung_writer import kill_hung_writer, mark_if_protected
 from meshlab.provision.state.records import COMPLETION_KINDS, Outcome, Record, RecordKind, checksum, dumps

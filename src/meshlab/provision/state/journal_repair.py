@@ -9,7 +9,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshlab.model.formats import check_format
+from meshlab.base.formats import check_format
 from meshlab.provision.state.journal import COLUMNS, Journal, JournalDamaged, read_record
 from meshlab.provision.state.lease import exclude_runners
 from meshlab.provision.state.records import Record

@@ -14,8 +14,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import TracebackType
 
+from meshlab.base.units import humanize_duration
 from meshlab.model import LiveError
-from meshlab.model.units import humanize_duration
 from meshlab.provision.state import file_lock
 from meshlab.provision.state.journal import Fenced, Journal, JournalError
 from meshlab.provision.state.workspace import Workspace

@@ -11,13 +11,13 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
+from meshlab.base.environment.extras import require_posix
+from meshlab.base.folders.durable import replace_durably
+from meshlab.base.formats import check_format
+from meshlab.base.parsing import read_bytes
 from meshlab.live.secret import Secret
 from meshlab.model import InputError, LiveError
-from meshlab.model.environment.extras import require_posix
-from meshlab.model.formats import check_format
-from meshlab.model.parsing import read_bytes
 from meshlab.provision.state import file_lock
-from meshlab.provision.state.durable import replace_durably
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import COMPLETION_KINDS
 from meshlab.provision.state.temporary_key import KEY_BYTES, KeyUnavailable, is_temporary, relocate_key

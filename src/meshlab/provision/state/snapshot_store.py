@@ -1,24 +1,30 @@
 """Encrypted etcd and Vault snapshots in a cluster's workspace and, with shared state, in its bucket.
 
-An etcd snapshot contains every Kubernetes Secret.
+An etcd snapshot contains every Kubernetes Secret. A *scheduled* snapshot is one that the cluster itself has encrypted
+with OpenPGP and uploaded to the bucket of the spec's `backups`. A replaced key stays in the secret store, under its
+name and a number.
 """
 
 from __future__ import annotations
 
+import itertools
 import os
 import re
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, BinaryIO
 
+from meshlab.base.folders.durable import make_folder, sync
+from meshlab.base.formats import check_format
 from meshlab.live.aws.bucket import Bucket
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import LiveError
-from meshlab.model.formats import check_format
-from meshlab.provision.state.durable import make_folder, sync
+from meshlab.model.components.services import SNAPSHOT_FOLDER
+from meshlab.provision.state import backup_bucket
+from meshlab.provision.state.backup_bucket import OPENPGP_KEY_ENTRY, BackupBucket
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.shared.sync import SharedState
 from meshlab.provision.state.workspace import Workspace
@@ -28,7 +34,7 @@ _KEY_ENTRY = "copies/key"
 _SALT_BYTES = 16
 _DATA_MARKER = b"more"
 _END_MARKER = b"end"
-_BUCKET_FOLDER = "snapshots/"
+_CHUNK_BYTES = 1 << 16
 _NAME_PATTERN = re.compile(r"(?:etcd|vault)-(\d{8}T\d{6})Z(?:-\w+)?")
 
 
@@ -45,6 +51,32 @@ def parse_snapshot_time(name: str) -> datetime | None:
         return None
 
 
+def is_scheduled(name: str) -> bool:
+    """Return whether this is the name that `pods/backup.sh` gives a snapshot."""
+    return name.endswith("-scheduled") and parse_snapshot_time(name) is not None
+
+
+def rotate_keys(store: SecretStore) -> bool:
+    """Replace the keys for new snapshots, and keep the old ones for reading. Return whether there were any."""
+    generators = {_KEY_ENTRY: _generate_key, OPENPGP_KEY_ENTRY: backup_bucket.generate_openpgp_key}
+    changes: dict[str, Secret[bytes]] = {}
+    for entry, generate in generators.items():
+        if keys := _list_keys(store, entry):
+            changes |= {f"{entry} {len(keys):04}": keys[0], entry: generate()}
+    if changes:
+        store.update(changes)
+    return bool(changes)
+
+
+def _generate_key() -> Secret[bytes]:
+    return Secret(os.urandom(32), name=_KEY_ENTRY)
+
+
+def _list_keys(store: SecretStore, entry: str) -> list[Secret[bytes]]:
+    """Return an entry's present key, and then those that it has replaced."""
+    return [store.require(name) for name in sorted(store.names()) if name.startswith(entry)]
+
+
 class EncryptedSnapshotStore:
     """Named snapshots, streamed in chunks and encrypted with a key from the cluster's secret store.
 
@@ -59,11 +91,30 @@ class EncryptedSnapshotStore:
         self._folder = workspace.directory / "copies"
         self._cluster = workspace.directory.name
         self._secret_store = secret_store
+        self._target = target
         self._shared_target = target if target and target.state and not target.state.offline else None
 
     def names(self) -> tuple[str, ...]:
-        """Return the sorted names of all snapshots."""
+        """Return the sorted names of the snapshots on this computer and in the shared state."""
         return tuple(sorted(self._list_local() | self.list_uploaded()))
+
+    def __contains__(self, name: str) -> bool:
+        """Ask only the bucket that can have the snapshot, so that an outage of the other does not stop a restore."""
+        if name in self._list_local():
+            return True
+        return name in (self.list_scheduled() if is_scheduled(name) else self.list_uploaded())
+
+    def list_scheduled(self) -> set[str]:
+        """Return the names of the scheduled snapshots. Raises `LiveError` if their bucket is unavailable."""
+        if self._target is None or BackupBucket.read(self._secret_store) is None:
+            return set()
+        with self._open_backup_bucket() as bucket:
+            return set(filter(is_scheduled, bucket.list_names(SNAPSHOT_FOLDER)))
+
+    def _open_backup_bucket(self) -> AbstractContextManager[Bucket]:
+        stored = BackupBucket.read(self._secret_store)
+        assert stored is not None and self._target is not None
+        return BackupBucket.resolve(stored.location, self._secret_store).open(self._target, self._cluster)
 
     def choose_timestamp(self) -> str:
         """Return the time for a new snapshot's name. Wait for the next second if a local snapshot has this one.
@@ -84,7 +135,7 @@ class EncryptedSnapshotStore:
         if self._shared_target is None:
             return set()
         with self._open_bucket() as bucket:
-            return set(filter(parse_snapshot_time, bucket.list_names(_BUCKET_FOLDER)))
+            return set(filter(parse_snapshot_time, bucket.list_names(SNAPSHOT_FOLDER)))
 
     def upload_missing(self) -> None:
         """Upload the snapshots that only this computer has."""
@@ -94,13 +145,13 @@ class EncryptedSnapshotStore:
 
     def _upload(self, name: str) -> None:
         with self._open_bucket() as bucket:
-            bucket.upload(_BUCKET_FOLDER + name, self._folder / name)
+            bucket.upload(SNAPSHOT_FOLDER + name, self._folder / name)
 
     def _download(self, name: str) -> None:
         make_folder(self._folder)
         temporary = self._folder / f"{name}.part"
-        with self._open_bucket() as bucket:
-            bucket.download(_BUCKET_FOLDER + name, temporary)
+        with self._open_backup_bucket() if is_scheduled(name) else self._open_bucket() as bucket:
+            bucket.download(SNAPSHOT_FOLDER + name, temporary)
         sync(temporary)
         temporary.replace(self._folder / name)
 
@@ -121,7 +172,9 @@ class EncryptedSnapshotStore:
         salt = os.urandom(_SALT_BYTES)
         temporary = self._folder / f"{name}.part"
         size = 0
-        cipher = self._derive_cipher(salt)
+        if _KEY_ENTRY not in self._secret_store:
+            self._secret_store.put(_KEY_ENTRY, _generate_key())
+        cipher = _derive_cipher(self._secret_store.require(_KEY_ENTRY), salt)
         try:
             descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
             with os.fdopen(descriptor, "wb") as file:
@@ -144,43 +197,63 @@ class EncryptedSnapshotStore:
 
     def read(self, name: str) -> Iterator[bytes]:
         """Yield a snapshot's chunks. Raises `SnapshotDamaged` if it is truncated or cannot be decrypted."""
-        from cryptography.exceptions import InvalidTag
-
-        if self._shared_target and not (self._folder / name).exists():
+        path = self._folder / name
+        if not path.exists() and (self._shared_target or is_scheduled(name)):
             self._download(name)
-        with (self._folder / name).open("rb") as file:
+        if is_scheduled(name):
+            yield from self._read_scheduled(name)
+            return
+        with path.open("rb") as file:
             header = file.read(len(_MAGIC) + _SALT_BYTES)
-            check_format("copy", header.partition(b"\n")[0], self._folder / name)
-            cipher = self._derive_cipher(header[len(_MAGIC) :])
-            number = 0
-            while True:
-                number += 1
-                # Each chunk has a 4-byte length prefix. Its number is the 12-byte GCM nonce.
-                ciphertext = file.read(int.from_bytes(file.read(4), "big"))
-                nonce = number.to_bytes(12, "big")
-                try:
-                    chunk = cipher.decrypt(nonce, ciphertext, _DATA_MARKER)
-                except InvalidTag, ValueError:
-                    try:
-                        cipher.decrypt(nonce, ciphertext, _END_MARKER)
-                    except InvalidTag, ValueError:
-                        raise SnapshotDamaged(
-                            f"the snapshot {name} is damaged after chunk {number - 1}: use another snapshot"
-                        ) from None
+            check_format("copy", header.partition(b"\n")[0], path)
+            salt = header[len(_MAGIC) :]
+            ciphers = [_derive_cipher(key, salt) for key in _list_keys(self._secret_store, _KEY_ENTRY)]
+            for number in itertools.count(1):
+                decrypted = _read_chunk(file, ciphers, number)
+                if decrypted is None:
+                    raise SnapshotDamaged(
+                        f"the snapshot {name} is damaged after chunk {number - 1}: use another snapshot"
+                    )
+                cipher, marker, chunk = decrypted
+                if marker == _END_MARKER:
                     return
+                ciphers = [cipher]  # The first chunk shows which key the file has.
                 yield chunk
+
+    def _read_scheduled(self, name: str) -> Iterator[bytes]:
+        """It is decrypted in memory, so that no plaintext reaches the disk."""
+        message = (self._folder / name).read_bytes()
+        for key in _list_keys(self._secret_store, OPENPGP_KEY_ENTRY):
+            if (content := backup_bucket.decrypt(message, key)) is not None:
+                return (
+                    content[start : start + _CHUNK_BYTES] for start in range(0, len(content), _CHUNK_BYTES)
+                )
+        raise SnapshotDamaged(
+            f"the snapshot {name} is damaged, or this state lacks its key: use another snapshot, or restore the"
+            " latest backup of the state"
+        )
 
     @staticmethod
     def _write_chunk(file: Any, cipher: Any, number: int, chunk: bytes, marker: bytes) -> None:
         ciphertext = cipher.encrypt(number.to_bytes(12, "big"), chunk, marker)
         file.write(len(ciphertext).to_bytes(4, "big") + ciphertext)
 
-    def _derive_cipher(self, salt: bytes) -> Any:
-        from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-        from cryptography.hazmat.primitives.hashes import SHA256
-        from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-        if self._secret_store.get(_KEY_ENTRY) is None:
-            self._secret_store.put(_KEY_ENTRY, Secret(os.urandom(32), name=_KEY_ENTRY))
-        key = self._secret_store.require(_KEY_ENTRY).reveal_bytes()
-        return AESGCM(HKDF(SHA256(), 32, salt, _MAGIC).derive(key))
+def _read_chunk(file: BinaryIO, ciphers: Iterable[Any], number: int) -> tuple[Any, bytes, bytes] | None:
+    """Return the cipher that decrypts the next chunk, the chunk's marker and its content; None if none does."""
+    from cryptography.exceptions import InvalidTag
+
+    # Each chunk has a 4-byte length prefix. Its number is the 12-byte GCM nonce.
+    ciphertext = file.read(int.from_bytes(file.read(4), "big"))
+    for cipher, marker in itertools.product(ciphers, (_DATA_MARKER, _END_MARKER)):
+        with suppress(InvalidTag, ValueError):
+            return cipher, marker, cipher.decrypt(number.to_bytes(12, "big"), ciphertext, marker)
+    return None
+
+
+def _derive_cipher(key: Secret[bytes], salt: bytes) -> Any:
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+    from cryptography.hazmat.primitives.hashes import SHA256
+    from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+
+    return AESGCM(HKDF(SHA256(), 32, salt, _MAGIC).derive(key.reveal_bytes()))

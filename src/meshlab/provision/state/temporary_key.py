@@ -16,7 +16,7 @@ from contextlib import ExitStack, suppress
 from functools import cache
 from pathlib import Path
 
-from meshlab.provision.state.durable import create_durably, make_folder, sync
+from meshlab.base.folders.durable import create_durably, make_folder, sync
 from meshlab.provision.state.lease import is_lock_held
 from meshlab.provision.state.workspace import Workspace, get_keys_root
 

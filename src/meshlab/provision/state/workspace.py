@@ -7,11 +7,11 @@ import secrets
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from meshlab.base.environment.extras import require_posix
+from meshlab.base.errors import InputError, MeshlabError
+from meshlab.base.folders.durable import create_durably, make_folder
+from meshlab.base.parsing import read_bytes
 from meshlab.live.target import Target
-from meshlab.model.environment.extras import require_posix
-from meshlab.model.errors import InputError, MeshlabError
-from meshlab.model.parsing import read_bytes
-from meshlab.provision.state.durable import create_durably, make_folder
 from meshlab.provision.state.file_lock import CHANGING_A_CLUSTER
 from meshlab.provision.state.journal import Journal
 

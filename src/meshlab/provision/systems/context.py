@@ -8,9 +8,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.single_flight import SingleFlightCache
+from meshlab.base.units import humanize_duration
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.model.units import humanize_duration
+from meshlab.provision.plan.key_recipient import KeyRecipient
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.ownership import Ownership
@@ -23,7 +25,6 @@ from meshlab.provision.systems.outcome import (
     Result,
     StepFailed,
 )
-from meshlab.single_flight import SingleFlightCache
 
 if TYPE_CHECKING:
     from meshlab.provision.state.connections import Connections
@@ -62,6 +63,8 @@ class OperationContext:
         Called when a wait times out. If it names a cause that ends by itself, the timeout starts again.
     probe_model
         Set if the cluster is a model. It takes the place of each step's probe; see `meshlab.provision.modelled`.
+    key_recipients, formattable_disks
+        In a run: the machines on premises that its approval lets it install, and the data disks that it may format.
     """
 
     target: Target
@@ -79,6 +82,8 @@ class OperationContext:
     topology: Topology | None = None
     explain_delay: Callable[[OperationContext], str] | None = None
     probe_model: Callable[[Step, OperationContext], Probe] | None = None
+    key_recipients: tuple[KeyRecipient, ...] | None = None
+    formattable_disks: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     @property
     def is_modelled(self) -> bool:

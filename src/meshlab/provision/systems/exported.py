@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -17,6 +18,10 @@ class Export:
 
     Attributes
     ----------
+    earlier_files
+        The files of the export that this one replaces, by name.
+    config_contract
+        The minor version of Talos to whose config layout Omni is told to move the cluster; usually empty.
     objects
         Kubernetes manifests as `meshlab apply` sends them, in the order of the plan.
     secrets
@@ -34,14 +39,21 @@ class Export:
         The shell commands that initialise and unseal Vault.
     vault_commands
         Lines of `sh` that configure an unsealed Vault, and can be repeated. They call its CLI as ``vault``.
+    backup_commands, backup_check_commands
+        The shell commands that give the backups their keys, and those that take one of each.
     differences
         What `meshlab apply` does beyond the exported parts of a step.
+    unencrypted_volumes
+        The machine and name of each volume that `disk-encryption` does not cover, because an earlier export created
+        it without encryption.
     left_out
         The steps that have no exported part.
     """
 
     topology: Topology
     plan: Plan
+    earlier_files: Mapping[str, str] = field(default_factory=dict)
+    config_contract: str = ""
     objects: list[dict[str, Any]] = field(default_factory=list)
     secrets: list[SecretRecipe] = field(default_factory=list)
     terraform: dict[str, Any] = field(default_factory=dict)
@@ -50,5 +62,8 @@ class Export:
     change_commands: list[str] = field(default_factory=list)
     vault_start_commands: list[str] = field(default_factory=list)
     vault_commands: list[str] = field(default_factory=list)
+    backup_commands: list[str] = field(default_factory=list)
+    backup_check_commands: list[str] = field(default_factory=list)
     differences: list[str] = field(default_factory=list)
+    unencrypted_volumes: list[tuple[str, str]] = field(default_factory=list)
     left_out: list[Step] = field(default_factory=list)

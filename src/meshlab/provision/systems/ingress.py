@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from ipaddress import ip_network
 
+from meshlab.base.messages.sanitize import join_names, join_truncated
 from meshlab.model import Firewall, FirewallRule, Machine, Topology
-from meshlab.model.chains.replicas import list_replicas
+from meshlab.model.chains.replicas import iter_replicas
 from meshlab.model.chains.settings import UnsupportedChainSettings
 from meshlab.model.dependencies.firewalls import opens_port
 from meshlab.model.firewall.rules import TALOS_API_PORTS, format_port_range, list_source_limits, list_sources
 from meshlab.model.firewall.rules import list_chain_nodes as list_chain_nodes
-from meshlab.model.messages.sanitize import join_names, join_truncated
 from meshlab.model.network.ranges import ANYWHERE as ANYWHERE
 from meshlab.model.network.ranges import AddressSet, select_internet, subtract_networks
 from meshlab.model.network.reachability import API_PORT
@@ -23,7 +23,7 @@ def require_known_apis(topology: Topology, machine: Machine) -> None:
     for workload in list_chain_nodes(topology, machine):
         if workload.expose:
             try:
-                _ = list_replicas(topology, workload)[0].endpoints
+                _ = next(iter_replicas(topology, workload)).endpoints
             except UnsupportedChainSettings as error:
                 raise CannotPlan(str(error)) from None
 

@@ -91,11 +91,6 @@ class Operation(ABC):
         if step is not None:
             self.step = step
 
-    @property
-    def settings(self) -> Mapping[str, Any]:
-        """The stored settings, for a subclass without fields that was written for an earlier release."""
-        return self.step.settings
-
     @classmethod
     def from_step(cls, step: Step) -> Self:
         """Return the operation with the settings of a step, which any release may have stored."""

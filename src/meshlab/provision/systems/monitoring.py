@@ -10,15 +10,16 @@ ones of the spec.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.parsing.coercion import dig
 from meshlab.model import LiveError, MeshlabError, Topology
 from meshlab.model.alerts import CLUSTER_LABEL, reports_height
 from meshlab.model.components.settings import ETCD_METRICS_PORT, Monitoring
-from meshlab.model.parsing.coercion import dig
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.clients import get_deployment
-from meshlab.provision.manifests.monitoring import API_VERSION, MonitoredCluster
+from meshlab.provision.manifests.monitoring import API_VERSION, KUBELET_READER, MonitoredCluster
 from meshlab.provision.manifests.vault import Manifest
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.step import Step
@@ -43,6 +44,16 @@ _DERIVED_ANNOTATION = "meshlab/derived-labels"
 """The keys of the labels that an object has because of Prometheus's selectors."""
 _TARGET_LABELS = (CLUSTER_LABEL, "job", "instance", "container")
 """The labels that identify a target."""
+_RBAC = "rbac.authorization.k8s.io"
+_API_VERSIONS = {
+    **dict.fromkeys(("Service", "ServiceAccount", "Secret"), "v1"),
+    **dict.fromkeys(("ClusterRole", "ClusterRoleBinding"), f"{_RBAC}/v1"),
+}
+"""The kinds that are not the operator's."""
+_NO_KUBELETS_NOTICE = (
+    "these credentials may not add the kubelets' monitor, which the disk alerts need: `meshlab plan --policy` prints"
+    " the permissions"
+)
 
 
 def find_monitored_cluster(builder: PlanBuilder, *, has_etcd: bool = True) -> MonitoredCluster | None:
@@ -67,9 +78,10 @@ def add_monitoring_steps(
     """
     cluster = find_monitored_cluster(builder, has_etcd=has_etcd)
     services = cluster.build_services() if cluster else []
+    access = cluster.build_kubelet_access() if cluster else []
     objects = cluster.build_operator_objects() if cluster else []
     earlier = {step for step in builder.completed_steps if step.startswith(_STEP_PREFIX)}
-    wanted = {_format_step_id(item) for item in services + objects}
+    wanted = {_format_step_id(item) for item in services + access + objects}
     unwanted = [_parse_step_id(step) for step in sorted(earlier - wanted)]
     api = _find_ready_api(context) if cluster or unwanted else None
     previous = list_leaves_before_downloads(builder)
@@ -81,7 +93,16 @@ def add_monitoring_steps(
         if _may_exist(api, item):
             add_delete_step(builder, item, "The spec no longer monitors this.", API_READY_STEP)
     if cluster and _accepts_objects(api, objects):
+        if _may_read(api, access):
+            reason = "Lets Prometheus read the kubelets' metrics."
+            for item in access:  # A token needs its account.
+                previous = [_add_apply_step(builder, item, reason, *previous)]
+        elif not builder.report_only:  # A reader need not see the token to compare the monitor.
+            cluster = replace(cluster, scrapes_kubelets=False)
+            objects = cluster.build_operator_objects()
         derived, notice = _match_selectors(api, cluster.monitoring, objects)
+        if not cluster.scrapes_kubelets:
+            notice = ". ".join(filter(None, (notice, _NO_KUBELETS_NOTICE)))
         *monitors, rules = (_add_labels(item, derived[item["kind"]]) for item in objects)
         steps = [
             _add_apply_step(builder, item, "Tells Prometheus what to scrape.", *previous) for item in monitors
@@ -163,12 +184,18 @@ def _build_expectations(cluster: MonitoredCluster, objects: Sequence[Manifest]) 
 def get_monitoring_permissions(namespace: str) -> set[Permission]:
     """Return what the operator's objects and their checks need. An offline plan has neither, so no step states it.
 
-    They name no monitor, because a run also deletes those of an earlier spec.
+    They name no monitor, because a run also deletes those of an earlier spec. Kubernetes lets a user grant only what
+    they have, so they include the kubelets' metrics.
     """
     verbs = f"{APPLY_VERBS} delete"
     return (
         allow_kubernetes(verbs, "podmonitors.monitoring.coreos.com", namespace)
         | allow_kubernetes(verbs, "prometheusrules.monitoring.coreos.com", namespace, "meshlab-alerts")
+        | allow_kubernetes(verbs, "serviceaccounts", namespace, KUBELET_READER)
+        | allow_kubernetes(verbs, "secrets", namespace, KUBELET_READER)
+        | allow_kubernetes(verbs, f"clusterroles.{_RBAC}", "", KUBELET_READER)
+        | allow_kubernetes(verbs, f"clusterrolebindings.{_RBAC}", "", KUBELET_READER)
+        | allow_kubernetes("get", "nodes/metrics")
         | verification.get_permissions(namespace)
     )
 
@@ -185,12 +212,13 @@ def _add_apply_step(
 
 
 def _format_step_id(item: Manifest) -> str:
-    return f"{_STEP_PREFIX}{item['kind']}.{item['metadata']['namespace']}.{item['metadata']['name']}"
+    metadata = item["metadata"]
+    return f"{_STEP_PREFIX}{item['kind']}.{metadata.get('namespace', '')}.{metadata['name']}"
 
 
 def _parse_step_id(step_id: str) -> Manifest:
     kind, namespace, name = step_id.removeprefix(_STEP_PREFIX).split(".", 2)
-    return refer_to("v1" if kind == "Service" else API_VERSION, kind, name, namespace)
+    return refer_to(_API_VERSIONS.get(kind, API_VERSION), kind, name, namespace)
 
 
 def _find_ready_api(context: OperationContext | None) -> KubernetesApi | None:
@@ -207,6 +235,15 @@ def _may_exist(api: KubernetesApi, item: Manifest) -> bool:
         return api.read(item) is not None
     except LiveError:  # Its step reports why it cannot be read.
         return True
+
+
+def _may_read(api: KubernetesApi, objects: Sequence[Manifest]) -> bool:
+    try:
+        for item in objects:
+            api.read(item)
+    except LiveError:
+        return False
+    return True
 
 
 def _accepts_objects(api: KubernetesApi, objects: Sequence[Manifest]) -> bool:
@@ -231,8 +268,7 @@ def describe_unapplied_monitors(steps: Iterable[Step], topology: Topology) -> li
         return list(filter(None, notices))
     return [
         "no monitors or alerts are applied: that needs the Prometheus Operator's CRDs, the namespace"
-        f" {topology.monitoring.namespace}, and access to both. Apply again once they exist, or give Prometheus the"
-        " files in prometheus/ of `meshlab export`"
+        f" {topology.monitoring.namespace}, and access to both. Then apply again, or use `meshlab export`"
     ]
 
 

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from meshlab.provision.plan.step import Step
-from meshlab.provision.systems import verify, workloads
+from meshlab.provision.systems import backups, verify, workloads
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.table import SYSTEMS
 
 OPERATIONS: dict[str, type[Operation]] = {
     operation.name: operation
-    for system in (*SYSTEMS, verify.SYSTEM, workloads.SYSTEM)
+    for system in (*SYSTEMS, backups.SYSTEM, verify.SYSTEM, workloads.SYSTEM)
     for operation in system.operations
 }
 """Operation classes by the name that plan steps use."""

@@ -34,10 +34,10 @@ from meshlab.provision.systems.interface import (
 )
 from meshlab.provision.systems.kubernetes import probe_pods
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
-from meshlab.provision.systems.kubernetes.pod_network import POLICY_CHECK, ExpectedPodNetwork
+from meshlab.provision.systems.kubernetes.pod_network import ExpectedPodNetwork
 from meshlab.provision.systems.kubernetes.verification import (
-    FLANNEL_POLICIES_CHECK,
     check_api_servers,
+    check_flannel_policies,
     check_system_pods,
 )
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed
@@ -53,7 +53,7 @@ VERIFY_DURATION = StepDuration(10.0, 0.3, 3.0)
 UNCHECKED_KEY = "unchecked"
 """The key of a step's result that says why the step was not checked."""
 _CLAIM_ABOUT_ALL_MACHINES = re.compile(r"every (machine|node)|Talos API")
-_NEED_ALL_MACHINES = (check_mesh, check_system_pods, check_prometheus)
+_NEED_ALL_MACHINES = (check_mesh, check_system_pods, check_flannel_policies, check_prometheus)
 _NEED_CONTROL_PLANE = (check_etcd_quorum, check_api_servers)
 
 
@@ -119,12 +119,6 @@ class VerifyCluster(Operation):
         if not skip_reason and any(outcome.is_blocking for outcome in outcomes):
             skip_reason = "other checks must pass first"
         network = self.pod_network
-        needs_manifest_sync = any(
-            outcome.claim == FLANNEL_POLICIES_CHECK and outcome.command for outcome in outcomes
-        )
-        if needs_manifest_sync:
-            network = replace(network, enforces_policies=False)
-            outcomes.append(VerificationResult.skipped(POLICY_CHECK, "needs the manifest sync"))
         if skip_reason:
             outcomes += probe_pods.skip_checks(skip_reason, network)
         else:

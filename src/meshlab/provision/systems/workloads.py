@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.provision.plan.declaration import CLUSTER_UID as CLUSTER_UID
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.provision.plan.declaration import CLUSTER_UID
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.context import OperationContext

@@ -5,8 +5,7 @@ Start with `rehearsal.rehearse`. `upgrade_order` orders the steps, and `table` l
 
 from __future__ import annotations
 
-from meshlab.review.upgrade.interface import UpgradeFinding, UpgradeStep, VendorChange
 from meshlab.review.upgrade.rehearsal import Rehearsal, rehearse
 from meshlab.review.upgrade.table import CHANGES
 
-__all__ = ["CHANGES", "Rehearsal", "UpgradeFinding", "UpgradeStep", "VendorChange", "rehearse"]
+__all__ = ["CHANGES", "Rehearsal", "rehearse"]

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
+from meshlab.base.units import humanize_bytes
 from meshlab.model.dependencies.firewalls import opens_port
 from meshlab.model.firewall.rules import find_firewalls, format_port_range
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_bytes
 from meshlab.review.compatibility import parse_version
 from meshlab.review.interface import join_names
 from meshlab.review.upgrade.imported_settings import find_settings

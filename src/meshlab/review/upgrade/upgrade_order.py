@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
-from meshlab.model.errors import InputError, Problem
-from meshlab.model.messages.suggestions import suggest_names
+from meshlab.base.errors import InputError, Problem
+from meshlab.base.messages.suggestions import suggest_names
 from meshlab.model.topology import Topology
 from meshlab.review.compatibility import (
     Version,

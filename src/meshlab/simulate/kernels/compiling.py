@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import sys
 import threading
-import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import cache, update_wrapper
@@ -14,7 +13,7 @@ from pathlib import Path
 from types import FunctionType
 from typing import Any, cast
 
-from meshlab.model.environment.user_cache import get_user_cache_dir
+from meshlab.base.environment.user_cache import get_user_cache_dir
 
 KERNELS_DIR = Path(__file__).parent
 MAX_COMPILE_WAIT_S = 300.0
@@ -133,11 +132,6 @@ def _relocate_source[**P, R](folder: Path, function: Callable[P, R]) -> Callable
     return cast("Callable[P, R]", update_wrapper(relocated, function))
 
 
-def subroutine[**P, R](function: Callable[P, R]) -> Callable[P, R]:
-    """Declare a rarely executed kernel helper, which is called instead of inlined."""
-    return _njit(function, no_cpython_wrapper=True)
-
-
 def inlined[**P, R](function: Callable[P, R]) -> Callable[P, R]:
     """Declare a kernel helper that is inlined into its callers."""
     return _njit(function, no_cpython_wrapper=True, forceinline=True)
@@ -151,10 +145,3 @@ def _njit[**P, R](function: Callable[P, R], **options: bool) -> Callable[P, R]:
     return cast(
         "Callable[P, R]", jit(_nrt=False, error_model="numpy", no_cfunc_wrapper=True, **options)(function)
     )
-
-
-def time_call(function: Callable[[], object]) -> float:
-    """Return the duration of a call in seconds."""
-    start = time.perf_counter()
-    function()
-    return time.perf_counter() - start

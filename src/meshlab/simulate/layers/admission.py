@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from meshlab.parameters import Parameters
     from meshlab.simulate.layers.event_loop import Action, EventLoop
+    from meshlab.simulate.parameters import Parameters
 
 
 _MIN_BACKOFF_S = 0.001

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.network.internet import get_internet_routes
-from meshlab.model.units import humanize_duration
 from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import Track
 
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
 
     from meshlab.model.components import Workload
     from meshlab.model.topology import Topology
-    from meshlab.parameters import Parameters
     from meshlab.simulate.layers.faults import FaultTracks
+    from meshlab.simulate.parameters import Parameters
 
 
 _NEVER_HALTED: Track[bool] = Track(False)

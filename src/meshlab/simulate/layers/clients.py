@@ -36,10 +36,10 @@ if TYPE_CHECKING:
     import numpy as np
 
     from meshlab.model.topology import Topology
-    from meshlab.parameters import Parameters
     from meshlab.simulate.layers.control_plane import ControlPlaneHistory
     from meshlab.simulate.layers.faults import FaultTracks
     from meshlab.simulate.layers.quorums import RaftHistory
+    from meshlab.simulate.parameters import Parameters
     from meshlab.simulate.streams import RandomStreams
 
 REQUEST_TYPES: Mapping[str, tuple[str, ...]] = {

@@ -12,10 +12,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.network.heartbeats import NODE_LEASE
 from meshlab.model.states import State
 from meshlab.model.timeline import Event, Interval, IntervalBuilder
-from meshlab.model.units import humanize_duration
 from meshlab.simulate.layers.faults import FaultTracks
 from meshlab.simulate.layers.nodes import (
     NodeOutage,
@@ -32,7 +32,7 @@ from meshlab.simulate.tracks import Track, collect_change_times, subtract_track,
 if TYPE_CHECKING:
     from meshlab.model.components import Service
     from meshlab.model.topology import Topology
-    from meshlab.parameters import Parameters
+    from meshlab.simulate.parameters import Parameters
     from meshlab.simulate.streams import RandomStreams
 
 
@@ -43,6 +43,7 @@ class ControlPlaneHistory:
     - ``intervals``, ``responding``: the state of the API, and whether any server responds.
     - ``evictions``: by machine, when its pods are evicted and when its kubelet learns of it.
     - ``contact``: whether a node reaches the control plane.
+    - ``kube_proxy_contact``: the same for kube-proxy, on the nodes whose kubelet stops. It runs on without one.
     - ``servers``, ``running``, ``listed``: whether each API server serves, has a live process, and is in KubePrism.
     - ``no_pods``, ``no_node``: whether pod creation is rejected, and whether a machine lacks its Node object.
     - ``controller``: whether a controller-manager works and is leader.
@@ -54,6 +55,7 @@ class ControlPlaneHistory:
     responding: Track[bool] = field(default_factory=lambda: Track(True))
     evictions: dict[str, list[tuple[float, float]]] = field(default_factory=dict)
     contact: dict[str, Track[bool]] = field(default_factory=dict)
+    kube_proxy_contact: dict[str, Track[bool]] = field(default_factory=dict)
     events: list[Event] = field(default_factory=list)
     servers: dict[str, Track[bool]] = field(default_factory=dict)
     running: dict[str, Track[bool]] = field(default_factory=dict)
@@ -203,6 +205,8 @@ def update_contact(
 ) -> None:
     """Record when a node reaches the control plane. A cluster without API servers has an external one."""
     contact = build_contact_track(machine, tuple(history.servers), faults, overlay)
+    if machine in faults.kubelet_down:
+        history.kube_proxy_contact[machine] = contact
     contact = subtract_track(contact, faults.get_kubelet_down(machine))
     if not all(contact.values):
         history.contact[machine] = contact

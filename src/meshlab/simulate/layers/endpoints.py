@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 
     from meshlab.model.components import LoadBalancer
     from meshlab.model.topology import Topology
-    from meshlab.parameters import Parameters
     from meshlab.simulate.layers.quorums import RaftHistory
+    from meshlab.simulate.parameters import Parameters
 
 
 def simulate_endpoint(

@@ -10,12 +10,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.health.shortages import get_chain_shortages
 from meshlab.model.network.heartbeats import cuts_path
 from meshlab.model.network.internet import Hop, cuts_off_gateway, get_internet_routes
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
-from meshlab.model.units import humanize_duration
 from meshlab.simulate.layers.traffic import TrafficHistory
 from meshlab.simulate.scenario.kinds.interface import KUBELET, Effects, Process, Window
 from meshlab.simulate.scenario.scenario import FOREVER, Scenario, collect_effects
@@ -23,7 +23,7 @@ from meshlab.simulate.tracks import Track, union_tracks
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
-    from meshlab.parameters import Parameters
+    from meshlab.simulate.parameters import Parameters
     from meshlab.simulate.streams import RandomStreams
 
 

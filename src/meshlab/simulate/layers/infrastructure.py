@@ -34,8 +34,8 @@ from meshlab.simulate.tracks import Track
 if TYPE_CHECKING:
     from meshlab.model.components import RaftGroup
     from meshlab.model.topology import Topology
-    from meshlab.parameters import Parameters
     from meshlab.simulate.layers.underlay import Underlay
+    from meshlab.simulate.parameters import Parameters
 
 
 @dataclass

@@ -9,7 +9,7 @@ from dataclasses import replace
 from itertools import permutations
 from typing import TYPE_CHECKING
 
-from meshlab.model.messages.sanitize import join_names
+from meshlab.base.messages.sanitize import join_names
 from meshlab.simulate.layers.faults import FaultTracks, windows_to_track
 from meshlab.simulate.scenario.kinds.interface import Window
 from meshlab.simulate.scenario.scenario import FOREVER, Scenario, collect_effects
@@ -17,7 +17,7 @@ from meshlab.simulate.tracks import Track, subtract_track
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
-    from meshlab.parameters import Parameters
+    from meshlab.simulate.parameters import Parameters
     from meshlab.simulate.raft.timed.environment import RaftEnvironment
 
 

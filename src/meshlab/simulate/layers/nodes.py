@@ -32,7 +32,7 @@ from meshlab.simulate.tracks import Track
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
-    from meshlab.parameters import Parameters
+    from meshlab.simulate.parameters import Parameters
     from meshlab.simulate.streams import RandomStreams
 
 

@@ -25,6 +25,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.network.reachability import (
     WIREGUARD_OVERHEAD,
     describe_obstacle,
@@ -33,7 +34,6 @@ from meshlab.model.network.reachability import (
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
 from meshlab.model.topology_cache import cache_per_topology
-from meshlab.model.units import humanize_duration
 from meshlab.simulate.layers.faults import FaultTracks, merge_windows
 from meshlab.simulate.layers.underlay import Underlay
 from meshlab.simulate.scenario.scenario import FOREVER
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from meshlab.model.components import Link, Machine
     from meshlab.model.network.heartbeats import Heartbeat
     from meshlab.model.topology import Topology
-    from meshlab.parameters import Parameters
+    from meshlab.simulate.parameters import Parameters
     from meshlab.simulate.streams import RandomStreams
 
 

@@ -13,14 +13,14 @@ from functools import partial
 from itertools import groupby
 from typing import TYPE_CHECKING, NamedTuple
 
+from meshlab.base.distribution import Distribution
 from meshlab.model.components import Workload
-from meshlab.model.distribution import Distribution
 from meshlab.model.failover import REASONS, find_failover_blocker, initial_placement, required_pods
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, IntervalBuilder
-from meshlab.parameters.pod_timing import PodTiming
 from meshlab.simulate.layers.faults import FaultTracks, merge_windows, windows_to_track
 from meshlab.simulate.layers.processes import build_pause_track, compute_container_restart, wait_for_image
+from meshlab.simulate.parameters.pod_timing import PodTiming
 from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import Track, subtract_track, union_tracks
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from meshlab.model.parsing.image_names import is_always_pulled
+from meshlab.model.image_names import is_always_pulled
 from meshlab.model.providers import stores_images_on_data_disk
 from meshlab.simulate.layers.faults import FaultTracks, compute_service_restart, merge_windows
 from meshlab.simulate.scenario.kinds.interface import Window
@@ -18,7 +18,7 @@ from meshlab.simulate.tracks import Track, union_tracks
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
-    from meshlab.parameters import Parameters
+    from meshlab.simulate.parameters import Parameters
     from meshlab.simulate.streams import RandomStreams
 
 

@@ -13,10 +13,10 @@ from functools import cached_property
 from itertools import permutations
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.network.heartbeats import get_raft_heartbeat
 from meshlab.model.states import State
 from meshlab.model.timeline import Event, Interval, IntervalBuilder
-from meshlab.model.units import humanize_duration
 from meshlab.simulate.layers.faults import FaultTracks
 from meshlab.simulate.layers.members import add_dead_voters
 from meshlab.simulate.layers.overlay import OverlayHistory
@@ -31,8 +31,8 @@ if TYPE_CHECKING:
 
     from meshlab.model.components import RaftGroup
     from meshlab.model.topology import Topology
-    from meshlab.parameters import Parameters
     from meshlab.simulate.layers.underlay import Underlay
+    from meshlab.simulate.parameters import Parameters
     from meshlab.simulate.streams import RandomStreams
 
 

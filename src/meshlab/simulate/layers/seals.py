@@ -8,9 +8,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
-from meshlab.model.units import humanize_duration
 from meshlab.simulate.layers.control_plane import ControlPlaneHistory
 from meshlab.simulate.layers.faults import FaultTracks, merge_windows, windows_to_track
 from meshlab.simulate.layers.members import exclude_removals, get_removal_outages
@@ -23,7 +23,7 @@ from meshlab.simulate.tracks import Track, subtract_track, union_tracks
 if TYPE_CHECKING:
     from meshlab.model.components import Kms, RaftGroup
     from meshlab.model.topology import Topology
-    from meshlab.parameters import Parameters
+    from meshlab.simulate.parameters import Parameters
 
 
 @dataclass

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.components import Host, Machine, MachineGroup
 from meshlab.model.network.heartbeats import (
     Heartbeat,
@@ -26,7 +27,6 @@ from meshlab.model.network.heartbeats import (
     is_broken,
 )
 from meshlab.model.network.internet import get_internet_routes
-from meshlab.model.units import humanize_duration
 from meshlab.simulate.layers.faults import list_hop_outages, merge_windows, windows_to_track
 from meshlab.simulate.scenario.kinds.interface import Window
 from meshlab.simulate.scenario.scenario import FOREVER, Scenario, collect_effects

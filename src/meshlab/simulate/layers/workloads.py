@@ -18,8 +18,7 @@ from dataclasses import replace
 from datetime import date
 from typing import TYPE_CHECKING, NamedTuple
 
-from meshlab.model.chains.load import FULL, ChainLoad, build_chain_load
-from meshlab.model.environment.clock import today
+from meshlab.base.environment.clock import today
 from meshlab.model.health.forks import describe_missed_fork, find_missed_forks
 from meshlab.model.health.shortages import get_chain_shortages
 from meshlab.model.network.reachability import cannot_join_cluster
@@ -37,8 +36,8 @@ if TYPE_CHECKING:
     from meshlab.model.components import Workload
     from meshlab.model.platform.chain_service import ChainService
     from meshlab.model.topology import Topology
-    from meshlab.parameters import Parameters
-    from meshlab.simulate.layers.traffic import Traffic, TrafficHistory
+    from meshlab.simulate.layers.traffic import TrafficHistory
+    from meshlab.simulate.parameters import Parameters
     from meshlab.simulate.streams import RandomStreams
 
 
@@ -83,9 +82,7 @@ def simulate_blockchain_nodes(
                 machines.append(machine)
                 if replicas is not None:
                     replicas[member.name, machine] = history
-        states = _combine_replicas(
-            service, topology, machines, histories, faults.traffic, horizon=horizon, events=events
-        )
+        states = _combine_replicas(service, machines, histories, faults.traffic, horizon)
         states = _apply_halts(service.main, states, faults, horizon)
         intervals += states
         for name in service.workload_names[1:]:
@@ -121,24 +118,21 @@ def _apply_halts(
 
 def _combine_replicas(
     service: ChainService,
-    topology: Topology,
     machines: list[str],
     histories: list[list[Interval]],
     traffic: TrafficHistory,
     horizon: float,
-    events: list[Event] | None,
 ) -> list[Interval]:
     """Combine the replicas' states. `machines` has the machine of each history.
 
-    A Service is degraded if it is overloaded, has a slow or failing replica, or lacks some but has enough.
+    The replicas are degraded if one is slow or failing, or if some are missing but enough are left. What the users
+    see depends on the load too; see `meshlab.simulate.requests.course`.
     """
     workload = service.main
-    load = build_chain_load(topology, workload)
     traffic_times = [time for time in traffic.list_change_times(service.name) if time < horizon]
-    if len(histories) == len(service.workloads) == 1 and not (load.is_overloaded(1) or traffic_times):
+    if len(histories) == len(service.workloads) == 1 and not traffic_times:
         return histories[0]
     workload_builder: IntervalBuilder | None = None
-    was_overloaded = False
     # By time, the replicas (as indices) that enter a new interval.
     changes: dict[float, list[tuple[int, Interval]]] = {time: [] for time in traffic_times if histories}
     for index, history in enumerate(histories):
@@ -158,18 +152,14 @@ def _combine_replicas(
             state = State.DEGRADED
         else:
             state = worst_interval.state
-        cause = worst_interval.cause
+        cause = _explain_recovery(workload, changes[now]) if state is State.UP else worst_interval.cause
         current = traffic.at(service.name, now)
-        overload = _describe_overload(load, serving, current) if state.serving else ""
         windows = [fault.window for fault in current.requests if set(fault.machines) & set(serving)]
         symptoms = [symptom for _, _, symptom in windows]
-        if state.serving and (overload or symptoms):
+        if state.serving and symptoms:
             causes = [] if state is State.UP else [cause]
-            cause = "; ".join(filter(None, [*causes, *symptoms, overload]))
+            cause = "; ".join(filter(None, [*causes, *symptoms]))
             state = State.DEGRADED
-        if overload and events is not None and not was_overloaded:
-            events.append(Event(now, workload.name, overload, "overloaded"))
-        was_overloaded = bool(overload)
         if workload_builder is None:
             workload_builder = IntervalBuilder(workload.name, state, cause)
         else:
@@ -177,23 +167,12 @@ def _combine_replicas(
     return workload_builder.build(horizon) if workload_builder else []
 
 
-def _describe_overload(load: ChainLoad, serving: list[str], traffic: Traffic) -> str:
-    """Describe the overload of the busiest serving replica at peak traffic; empty if there is none."""
-    if not (load.is_known and serving):
-        return ""
-    name, count = load.workload.name, len(serving)
-    if not traffic.requests:
-        load = load.on(serving)
-        return (
-            f"{name} is overloaded at its peak: {load.describe(count)}" if load.is_overloaded(count) else ""
-        )
-    shares = (
-        (load.on([machine]).get_load(count) or 0.0) * traffic.get_slowdown(machine) for machine in serving
-    )
-    highest = traffic.load * max(shares)
-    return (
-        f"{name} is overloaded: a replica gets {highest:.0%} of what it can serve" if highest > FULL else ""
-    )
+def _explain_recovery(workload: Workload, changes: list[tuple[int, Interval]]) -> str:
+    """Return why a Service is up. If no replica changes at that time, its traffic does."""
+    if not changes:
+        return f"{workload.name} serves its requests as usual again"
+    _, interval = changes[0]
+    return interval.cause
 
 
 @cache_per_topology

@@ -22,6 +22,11 @@ def build_stall_track(paused: Track[bool], stalled: Track[bool]) -> Track[bool]:
     return union_tracks(paused, stalled)
 
 
+def count_election_ticks(heartbeat: float, election: float) -> int:
+    """Return the shortest election timeout in ticks, which are heartbeat intervals."""
+    return max(2, round(election / heartbeat))
+
+
 class EtcdGroup(TimedGroup):
     """One etcd cluster in one replicate.
 
@@ -43,7 +48,7 @@ class EtcdGroup(TimedGroup):
         phases: dict[str, float] | None = None,
     ) -> None:
         settings = RaftSettings(
-            election=max(2, round(election / heartbeat)),
+            election=count_election_ticks(heartbeat, election),
             prevote=prevote,
             check_quorum=check_quorum,
             answers_stale=True,

@@ -28,7 +28,7 @@ from meshlab.simulate.raft.timed.environment import ActionQueue, ElectionEvent, 
 if TYPE_CHECKING:
     import numpy as np
 
-    from meshlab.model.distribution import Distribution
+    from meshlab.base.distribution import Distribution
 
 HashicorpRole = Literal["follower", "candidate", "leader"]
 Action = Callable[[float], None]

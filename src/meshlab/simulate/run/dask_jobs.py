@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Iterator
 from importlib import import_module
 from typing import Any
 
-from meshlab.model.environment.extras import require_modules
-from meshlab.model.errors import InputError
+from meshlab.base.environment.extras import require_modules
+from meshlab.base.errors import InputError
 
 _CONNECT_TIMEOUT_S = 10.0
 _JOBS_PER_THREAD = 4
@@ -58,7 +58,7 @@ def _connect(address: str) -> Any:
 
 def _check_workers(client: Any, address: str) -> list[int]:
     """Verify that the workers run this meshlab version, and return their thread counts."""
-    from meshlab.version import __version__
+    from meshlab.base.version import __version__
 
     try:
         client.wait_for_workers(1, timeout=_CONNECT_TIMEOUT_S)
@@ -85,7 +85,7 @@ def _check_workers(client: Any, address: str) -> list[int]:
 
 
 def _get_worker_version() -> str:
-    from meshlab.version import __version__
+    from meshlab.base.version import __version__
 
     return __version__
 

@@ -9,8 +9,8 @@ from itertools import groupby
 from statistics import mode
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.model.units import humanize_duration
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.units import humanize_duration
 from meshlab.simulate.layers.maintenance.operations import MIN_REPORTED_WAIT_S
 from meshlab.simulate.layers.maintenance.records import (
     Block,

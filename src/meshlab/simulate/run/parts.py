@@ -20,7 +20,6 @@ from meshlab.simulate.tracks import Track, collect_change_times
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
-    from meshlab.parameters import Parameters
     from meshlab.simulate.layers.control_plane import ControlPlaneHistory
     from meshlab.simulate.layers.faults import FaultTracks
     from meshlab.simulate.layers.overlay import OverlayHistory
@@ -29,6 +28,7 @@ if TYPE_CHECKING:
     from meshlab.simulate.layers.quorums import RaftHistory
     from meshlab.simulate.layers.seals import VaultPods
     from meshlab.simulate.layers.underlay import Underlay
+    from meshlab.simulate.parameters import Parameters
 
 PartKind = Literal[
     "etcd", "member", "vault", "api", "kubelet", "node", "boot", "disk", "way", "width", "tunnel"

@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.assumptions.scope import Scope
 from meshlab.model.health.serving import NO_SERVICES
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.timeline import Timeline
 from meshlab.simulate.layers.objectives import ServiceOutlook, summarize_clients
 from meshlab.simulate.run.maintenance_outlook import MaintenanceOutlook, summarize_maintenance
@@ -44,19 +44,12 @@ class Prediction:
                 f"Still down when the simulation ends at {self.horizon:g} s: {join_truncated(down)}. That downtime is "
                 "a lower bound. To see the recovery, use a longer horizon and give every fault a duration."
             )
-        if degraded := [name for name, outlook in self.services.items() if outlook.still_degraded]:
-            notes.append(
-                f"Still degraded at the end of at least one run: {join_truncated(degraded)}. "
-                "The degraded time is a lower bound."
-            )
         if pending := self._collect_event_texts("pending"):
             example = next(iter(pending.values()))
             notes.append(f"Pods of {join_truncated(pending)} could not be rescheduled at once. {example}.")
         if rejected := self._collect_event_texts("admission"):
             example = next(iter(rejected.values()))
             notes.append(f"Pods of {join_truncated(rejected)} were rejected: {example}.")
-        for text in self._collect_event_texts("overloaded").values():
-            notes.append(f"In at least one run, {text}.")
         for text in self._collect_event_texts("snapshot-restore").values():
             notes.append(f"In at least one run, {text}. The operator is assumed to start at once.")
         return (*notes, *self.assumptions)

@@ -35,7 +35,7 @@ from meshlab.simulate.tracks import Track, subtract_track
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
-    from meshlab.parameters import Parameters
+    from meshlab.simulate.parameters import Parameters
 
 
 def simulate_replicate(

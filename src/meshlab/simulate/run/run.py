@@ -7,18 +7,18 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from meshlab.gc_tuning import reduce_gc_frequency
-from meshlab.model.assumptions.scope import compute_scope
-from meshlab.model.errors import InputError
+from meshlab.base.errors import InputError
+from meshlab.base.gc_tuning import reduce_gc_frequency
 from meshlab.model.failover import failover_assumptions, with_ready_pods
 from meshlab.model.network.internet import list_uplink_assumptions
 from meshlab.model.omissions import list_omissions
 from meshlab.model.providers import list_restart_notes
-from meshlab.parameters import Parameters
+from meshlab.model.resolved_design import resolve
 from meshlab.simulate.layers.maintenance.operations import list_operations
 from meshlab.simulate.layers.members import list_wiped_quorum_notes
 from meshlab.simulate.layers.objectives import summarize_services
 from meshlab.simulate.layers.underlay import build_underlay
+from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.run.dask_jobs import map_on_dask
 from meshlab.simulate.run.maintenance_outlook import list_maintenance_assumptions
 from meshlab.simulate.run.prediction import Prediction
@@ -78,7 +78,8 @@ def simulate(
     Examples
     --------
     >>> from meshlab.model.spec import reference
-    >>> from meshlab.simulate import Fault, Scenario, simulate
+    >>> from meshlab.simulate.scenario.scenario import Fault, Scenario
+    >>> from meshlab.simulate.run.run import simulate
     >>> night = Scenario("leader fails", 600.0, (Fault.fail("master-1", at=60.0),), {"etcd": "master-1"})
     >>> prediction = simulate(reference(), night, replicates=5, seed=1)
     >>> 0.5 < prediction.services["etcd"].p50 < 2.5
@@ -89,7 +90,7 @@ def simulate(
             "simulate", f"replicates ({replicates}) and worker processes ({workers}) must be >= 1"
         )
     check_scenario(scenario, topology)
-    scope = compute_scope(topology)
+    scope = resolve(topology).coverage
     targets = {name for fault in scenario.faults for name in fault.names}
     assumptions = (
         *list_wiped_quorum_notes(topology, scenario),

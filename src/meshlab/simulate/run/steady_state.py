@@ -1,7 +1,8 @@
 """The steady state of every service after permanent failures.
 
 `model.health.serving` decides whether a service is available; this module adds whether it is degraded. It is fast
-enough for safety checks before each provisioning step and for interactive notebooks.
+enough for safety checks before each provisioning step and for interactive notebooks. It ignores load:
+`simulate.verdict.outcome` adds what the users of a chain see.
 
 A "managed" workload is Vault or a blockchain ("chain") node; its pods are never rescheduled. A `ServingGroup` is
 the workloads that provide one service together. In a list of pods' machines, "" is a pod that does not run.
@@ -15,8 +16,7 @@ from functools import cached_property
 from itertools import combinations
 from typing import TYPE_CHECKING
 
-from meshlab.model.assumptions.scope import NODE_STATES, NODES, compute_scope
-from meshlab.model.chains.load import FULL, build_chain_load
+from meshlab.model.assumptions.scope import NODE_STATES, NODES
 from meshlab.model.components import Component, LoadBalancer, RaftGroup, Workload
 from meshlab.model.dependencies.paths import Instance
 from meshlab.model.failover import Failover, list_unready_members, pool_by_service
@@ -40,6 +40,7 @@ from meshlab.model.network.internet import cuts_off_gateway
 from meshlab.model.network.reachability import network_classes
 from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.providers import list_image_nodes
+from meshlab.model.resolved_design import resolve
 from meshlab.model.states import State
 
 if TYPE_CHECKING:
@@ -60,10 +61,10 @@ class WorkloadState:
     `nodes` has the machine of each ready pod, and `moved` counts the rescheduled pods. `interrupted` means that the
     workload serves again only after the eviction delay or the promotion of a replica. `cause` is a key of
     `model.platform.pod_replacement.REASONS`, ``pending``, ``dependency``, ``storage``, ``no-leader``, ``other-pods``,
-    ``not-ready``, ``no-internet``, ``too-slow``, ``missed-fork``, ``overloaded``, ``image-pull``, ``failed`` or empty.
-    `detail` describes it.
-    The state is that of the workload's `ServingGroup`. `load` is the peak load of a chain's ready replicas, if known.
-    The main workload of a chain's Service also has the pods and the cause of the others.
+    ``not-ready``, ``no-internet``, ``too-slow``, ``missed-fork``, ``image-pull``, ``failed`` or empty. An `Outcome`
+    adds ``overloaded`` and ``failed-requests``. `detail` describes it.
+    The state is that of the workload's `ServingGroup`. The main workload of a chain's Service also has the pods and
+    the cause of the others.
     """
 
     name: str
@@ -74,12 +75,6 @@ class WorkloadState:
     interrupted: bool
     cause: str
     detail: str
-    load: float | None = None
-
-    @property
-    def is_overloaded(self) -> bool:
-        """Whether the ready replicas cannot serve the peak."""
-        return self.load is not None and self.load > FULL
 
     @property
     def harm(self) -> tuple[bool, bool, int, int]:
@@ -126,21 +121,14 @@ def compute_steady_state(
 def compute_service_and_workload_states(
     topology: Topology, down: Collection[str], stopped: Stopped
 ) -> tuple[dict[str, State], tuple[WorkloadState, ...]]:
-    """Return the results of `compute_state_with_stopped` and `compute_workload_states`, rescheduling pods once."""
+    """Return the results of `compute_steady_state` and `compute_workload_states`, with some pods `stopped`."""
     failures = PermanentFailures(topology, down, [], stopped)
-    return _evaluate_with_stopped(failures, down, stopped), _evaluate_workloads(failures)
-
-
-def _evaluate_with_stopped(
-    failures: PermanentFailures, down: Collection[str], stopped: Stopped
-) -> dict[str, State]:
-    topology = failures.topology
     states = _evaluate_services(failures)
     applications = {workload.name for workload in topology.applications}
     for name, machines in pool_by_service(topology, stopped).items():
         if name not in applications:
             states[name] = compute_steady_state(topology, (*down, *machines))[name]
-    return states
+    return states, _evaluate_workloads(failures)
 
 
 def _evaluate_services(failures: PermanentFailures) -> dict[str, State]:
@@ -214,7 +202,7 @@ def _evaluate_workloads(failures: PermanentFailures) -> tuple[WorkloadState, ...
             service in interrupted or not before_failover.is_connected(service)
             for service in (name, *dependencies)
         )
-        cause, detail = _explain_with_load(failures, workload, available)
+        cause, detail = _explain_service(failures, workload, available)
         states.append(
             WorkloadState(
                 name,
@@ -225,7 +213,6 @@ def _evaluate_workloads(failures: PermanentFailures) -> tuple[WorkloadState, ...
                 interrupted=waits_for_failover,
                 cause=cause,
                 detail=detail,
-                load=failures.get_load(workload) if available[name] else None,
             )
         )
     return tuple(states)
@@ -268,7 +255,7 @@ def find_unknown_services(
     topology: Topology, states: Mapping[str, State], workloads: Iterable[WorkloadState]
 ) -> tuple[str, ...]:
     """Return the services whose state could be changed by a part of the cluster that was not imported."""
-    scope = compute_scope(topology)
+    scope = resolve(topology).coverage
     if scope.reasons(NODES):
         return tuple(states)
     if scope.reasons(NODE_STATES):
@@ -288,18 +275,13 @@ def _list_service_workloads(topology: Topology) -> list[Workload]:
     return [component for component in components if isinstance(component, Workload)]
 
 
-def _explain_with_load(
+def _explain_service(
     failures: PermanentFailures, workload: Workload, available: dict[str, bool]
 ) -> tuple[str, str]:
     members = _list_covered_workloads(failures.topology, workload)
     causes = [_explain_workload(failures, member, available) for member in members]
     own_causes = [(cause, detail) for cause, detail in causes if cause != "other-pods"]
-    cause, detail = (own_causes or causes)[0]
-    if not (available[workload.name] and failures.is_overloaded(workload)):
-        return cause, detail
-    serving = failures.list_serving(workload)
-    overload = build_chain_load(failures.topology, workload).on(serving).describe(len(serving))
-    return cause or "overloaded", "; ".join(filter(None, (detail, f"overloaded: {overload}")))
+    return (own_causes or causes)[0]
 
 
 def _explain_workload(
@@ -476,7 +458,7 @@ class PermanentFailures(BooleanConditions):
 
     def find_unready_replicas(self, workload: Workload) -> set[int]:
         """Return the pods that are not Ready, according to the spec or to an observation."""
-        # `_evaluate_with_stopped` accounts for the stopped pods of Vault and the chains.
+        # `compute_service_and_workload_states` accounts for the stopped pods of Vault and the chains.
         stopped = () if workload.is_managed else self.unready_pods.get(workload.name, ())
         stated = workload.unready_replicas
         if not (stopped or stated):
@@ -524,27 +506,7 @@ class PermanentFailures(BooleanConditions):
         return not self.network_is_intact and self.pod_paths.has_cut_off_replicas(workload.name)
 
     def is_degraded(self, workload: Workload) -> bool:
-        return (
-            self.lacks_pods(workload) or self.has_cut_off_replicas(workload) or self.is_overloaded(workload)
-        )
-
-    def list_serving(self, workload: Workload) -> list[str]:
-        """Return the machine of each replica of a chain's Service that serves."""
-        return [
-            node
-            for member in filter(self.works, self.topology.platform.get_group(workload).members)
-            for node in self.get_ready_nodes(member)
-            if node and node not in self.unready_pods.get(member.name, ())
-        ]
-
-    def get_load(self, workload: Workload) -> float | None:
-        """Return the peak load of a chain's serving replicas; None if it is unknown, or if none serves."""
-        load = build_chain_load(self.topology, workload)
-        serving = self.list_serving(workload) if load.is_known else []
-        return load.on(serving).get_load(len(serving)) if serving else None
-
-    def is_overloaded(self, workload: Workload) -> bool:
-        return workload.is_blockchain and (self.get_load(workload) or 0.0) > FULL
+        return self.lacks_pods(workload) or self.has_cut_off_replicas(workload)
 
     def get_ready_nodes(self, workload: Workload) -> list[str]:
         """Return the machine of each pod, or an empty string if the pod is not ready."""

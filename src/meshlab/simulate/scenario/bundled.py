@@ -11,22 +11,10 @@ from meshlab.simulate.scenario.scenario import Scenario
 __all__ = [
     "NotApplicable",
     "bundled_files",
-    "bundled_names",
     "bundled_scenarios",
     "inapplicable_scenarios",
     "load_scenario",
 ]
-
-
-def bundled_names() -> tuple[str, ...]:
-    """Return the names of all bundled scenarios, sorted.
-
-    Examples
-    --------
-    >>> "lose-zone" in bundled_names()
-    True
-    """
-    return tuple(bundled_files())
 
 
 def bundled_scenarios(topology: Topology) -> dict[str, Scenario]:

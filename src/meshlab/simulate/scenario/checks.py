@@ -9,12 +9,12 @@ import math
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from meshlab.model.errors import InputError, Problem
-from meshlab.model.messages.suggestions import suggest_names
+from meshlab.base.errors import InputError, Problem
+from meshlab.base.messages.suggestions import suggest_names
+from meshlab.base.units import humanize_duration
 from meshlab.model.site_providers import list_site_providers
 from meshlab.model.tables.chain_clients import list_running_clients
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_duration
 from meshlab.simulate.scenario.kinds.interface import KUBELET
 from meshlab.simulate.scenario.kinds.processes import check_process
 from meshlab.simulate.scenario.kinds.table import KINDS

@@ -13,17 +13,17 @@ from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
+from meshlab.base.errors import InputError, Problem
+from meshlab.base.formats import check_format
+from meshlab.base.messages.suggestions import suggest_names
+from meshlab.base.parsing import YAML_LIMITS, parse_yaml, read_text
+from meshlab.base.parsing.invisible import parse_or_name_invisible
+from meshlab.base.units import UnitError, humanize_duration, parse_with_unit
 from meshlab.model.components import Component
 from meshlab.model.data_files import data_file
-from meshlab.model.errors import InputError, Problem
-from meshlab.model.formats import check_format
-from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.network.internet import expand_uplink_name
-from meshlab.model.parsing import YAML_LIMITS, parse_yaml, read_text
-from meshlab.model.parsing.invisible import parse_or_name_invisible
 from meshlab.model.spec.bundled import file_or_bundled
 from meshlab.model.topology import Topology
-from meshlab.model.units import UnitError, humanize_duration, parse_with_unit
 from meshlab.simulate.scenario.checks import (
     SCENARIO_INDEX,
     ScenarioIssue,

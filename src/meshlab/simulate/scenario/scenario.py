@@ -10,10 +10,10 @@ from numbers import Real
 from types import MappingProxyType
 from typing import Any, Literal
 
+from meshlab.base.errors import CallError, InputError
+from meshlab.base.units import Dimension, UnitError, humanize_duration, parse_with_unit
 from meshlab.model.components import Component
-from meshlab.model.errors import CallError, InputError
 from meshlab.model.topology import Topology
-from meshlab.model.units import Dimension, UnitError, humanize_duration, parse_with_unit
 from meshlab.simulate.scenario.kinds.interface import INTERNET, KUBELET, Effects
 from meshlab.simulate.scenario.kinds.table import KINDS
 

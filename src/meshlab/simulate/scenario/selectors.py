@@ -9,6 +9,8 @@ import re
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from meshlab.base.errors import MeshlabError
+from meshlab.base.messages.suggestions import suggest_names
 from meshlab.model.components import (
     Component,
     Link,
@@ -20,8 +22,6 @@ from meshlab.model.components import (
     Site,
     Workload,
 )
-from meshlab.model.errors import MeshlabError
-from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.network.internet import find_link_sites
 from meshlab.model.profiles import CHAINS
 from meshlab.model.topology import Topology

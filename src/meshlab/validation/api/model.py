@@ -13,13 +13,13 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from meshlab.model.spec import reference
-from meshlab.parameters import Parameters
 from meshlab.simulate.layers.clients import simulate_clients
 from meshlab.simulate.layers.control_plane import run_control_plane
 from meshlab.simulate.layers.faults import apply_faults
 from meshlab.simulate.layers.overlay import build_overlay
 from meshlab.simulate.layers.quorums import run_group
 from meshlab.simulate.layers.underlay import build_underlay
+from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 from meshlab.simulate.streams import RandomStreams
 from meshlab.simulate.tracks import Track
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
 LEADER = "master-1"
 FAULT_TIME_S = 30.0
 ETCD = "etcd"
-API = "kubernetes-api"
 
 
 class ApiModel:

@@ -1,4 +1,4 @@
-"""Compare write latency on a real etcd leader with the ``etcd-put`` model of `meshlab.planning.latency`.
+"""Compare write latency on a real etcd leader with the ``etcd-put`` model of `meshlab.simulate.latency`.
 
 The model gets a topology with the host's measured fsync and link latencies. A single-member cluster gives the client's
 own overhead, and the CPU cost of a put, which is recorded but not modelled. Replication is not measured.
@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import Distribution, Link, Machine, RaftGroup, Site, Topology
 from meshlab.model.components import Disk
-from meshlab.planning.latency.requests import write_to_etcd
-from meshlab.planning.latency.state import SettledState
-from meshlab.planning.latency.trace import RequestOptions, RequestTrace
+from meshlab.simulate.latency.requests import write_to_etcd
+from meshlab.simulate.paths.state import SettledState
+from meshlab.simulate.paths.trace import RequestOptions, RequestTrace
 from meshlab.validation.etcd import cpu_usage
 from meshlab.validation.etcd import host_measurements as probes
 from meshlab.validation.etcd.group import EtcdProcesses

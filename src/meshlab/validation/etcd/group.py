@@ -15,12 +15,12 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.errors import LiveError
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import OUTSIDE, Fabric, LinkPolicy
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.processes import ProcessTable
-from meshlab.model.errors import LiveError
 from meshlab.validation.etcd import disk_stall
 from meshlab.validation.etcd.client import EtcdProbeClient, EtcdProbeStatus
 from meshlab.validation.experiment import Experiment

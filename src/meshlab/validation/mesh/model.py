@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
 
 from meshlab.model.spec import reference
-from meshlab.parameters import Parameters
 from meshlab.simulate.layers.faults import apply_faults
 from meshlab.simulate.layers.overlay import OverlayHistory, build_overlay
 from meshlab.simulate.layers.underlay import build_underlay
+from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.scenario.scenario import FOREVER, Fault, Scenario
 from meshlab.simulate.streams import RandomStreams
 from meshlab.validation.experiment import Experiment

@@ -16,8 +16,8 @@ from itertools import pairwise
 from pathlib import Path
 
 from meshlab.emulate.processes.processes import ChildProcess, ProcessTable
-from meshlab.parameters import Parameters
 from meshlab.simulate.layers.peers import classify_peer
+from meshlab.simulate.parameters import Parameters
 from meshlab.validation.experiment import CannotValidate, Experiment
 from meshlab.validation.mesh.wireguard_binary import ensure_wireguard_binary
 

@@ -8,7 +8,7 @@ import subprocess
 from hashlib import blake2b
 from pathlib import Path
 
-from meshlab.model.environment.user_cache import get_user_cache_dir
+from meshlab.base.environment.user_cache import get_user_cache_dir
 from meshlab.validation.experiment import CannotValidate
 
 SOURCE_DIR = Path(__file__).parent / "wireguard"

@@ -13,10 +13,10 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.errors import LiveError
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.processes import ProcessTable
-from meshlab.model.errors import LiveError
 from meshlab.validation.etcd.group import NETWORK_PREFIX, allocate_address_block
 from meshlab.validation.experiment import Experiment
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.reporting.html import read_asset, render
+from meshlab.base.reporting.html import read_asset, render
 
 
 def render_log_viewer(lines: Mapping[str, Any]) -> str:

@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from meshlab.model.environment.extras import require_modules
+from meshlab.base.environment.extras import require_modules
 
 require_modules("ipywidgets", "anywidget")

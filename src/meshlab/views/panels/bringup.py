@@ -208,8 +208,6 @@ class BringUpPanel(Panel):
             self._message = ""
             self._follow()
 
-    hold = pause
-
     @synchronized
     def resume(self) -> None:
         """Continue a paused, interrupted or failed run."""

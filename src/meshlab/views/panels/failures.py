@@ -5,23 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from meshlab.model import Machine, RaftGroup, Site, State, Topology, Zone
-from meshlab.model.components import LoadBalancer, Uplink
-from meshlab.model.dependencies.operator_access import describe_lost_access
+from meshlab.base.reporting.html import html_table, render_message
+from meshlab.model import RaftGroup, State, Topology
 from meshlab.model.failover import failover_assumptions
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.network.internet import list_uplink_assumptions
 from meshlab.model.omissions import list_omissions
-from meshlab.planning.latency.chains.long_run import settle_requests
-from meshlab.planning.latency.hops import format_failed_share
-from meshlab.reporting.html import html_table, render_message
-from meshlab.review.blockers import describe_blockers
-from meshlab.simulate.run.steady_state import (
-    compute_service_and_workload_states,
-    describe_worker_outage,
-    find_unknown_services,
-)
-from meshlab.views.panels.components.diagram import Diagram, shorten_verdict
+from meshlab.model.resolved_design import resolve
+from meshlab.simulate.verdict.outcome import settle_outcome
+from meshlab.views.failure_headline import build_headline
+from meshlab.views.panels.components.diagram import Diagram
 from meshlab.views.panels.components.heap import freeze_heap
 from meshlab.views.panels.components.panel import (
     Panel,
@@ -38,10 +30,9 @@ from meshlab.views.shortlist import (
     list_service_rows,
     most_affected,
 )
-from meshlab.views.state_badges import STATE_SYMBOLS, make_state_cell, render_png
-from meshlab.views.topology.drawing import mark_down
+from meshlab.views.state_badges import make_state_cell, render_png
+from meshlab.views.topology.drawing import mark_outcome
 from meshlab.views.topology.plot import plot_topology
-from meshlab.views.topology.replicas import mark_replicas
 from meshlab.views.topology.services import count_connected
 
 if TYPE_CHECKING:
@@ -85,8 +76,7 @@ class FailurePanel(Panel):
         self._stopped_by_service = stopped or {}
         self.diagram: Diagram | None = None  # None until the widgets are built
         self._notes = self._list_notes()
-        self._blockers = describe_blockers(topology)
-        self.states = self._evaluate()
+        self._evaluate()
 
     @property
     def down(self) -> tuple[str, ...]:
@@ -116,14 +106,13 @@ class FailurePanel(Panel):
         self.topology = topology
         self._failed_components = {name for name in self._failed_components if name in topology}
         self._notes = self._list_notes()
-        self._blockers = describe_blockers(topology)
         if self.diagram is not None:
             self.diagram.set_topology(topology)
         self._update()
 
     def _update(self) -> None:
         with freeze_heap():
-            self.states = self._evaluate()
+            self._evaluate()
             self._refresh()
 
     def _list_notes(self) -> list[str]:
@@ -133,31 +122,15 @@ class FailurePanel(Panel):
             *list_omissions(self.topology, "fail"),
         ]
 
-    def _evaluate(self) -> dict[str, State]:
-        topology = self.topology
-        failed = self._failed_components
+    def _evaluate(self) -> None:
         stopped = {
-            service: [machine for machine in machines if machine in topology]
+            service: [machine for machine in machines if machine in self.topology]
             for service, machines in self._stopped_by_service.items()
-            if service in topology
         }
-        states, workloads = compute_service_and_workload_states(topology, failed, stopped)
-        self._replica_states = mark_replicas(topology, workloads, stopped)
-        pods = workloads if topology.applications else ()
-        self._workload_states = {workload.name: workload for workload in pods}
-        self._loads = {
-            chain.name: f"{'✖ overloaded, ' if chain.is_overloaded else ''}{100 * chain.load:,.0f} % at the peak"
-            for chain in workloads
-            if chain.load is not None
-        }
-        for name, requests in settle_requests(topology, failed, stopped).items():
-            if requests.failed_fraction and states[name].serving:
-                failing = f"{format_failed_share(requests.failed_fraction)} of requests fail"
-                self._loads[name] = ", ".join(filter(None, (self._loads.get(name), failing)))
-        self._lost_access = describe_lost_access(topology, failed)
-        self._worker_outage = describe_worker_outage(topology, failed)
-        self._unknown_services = find_unknown_services(topology, states, pods)
-        return states
+        self._outcome = settle_outcome(resolve(self.topology), self.down, stopped)
+        self._headline = build_headline(self._outcome)
+        self._diagram_states = mark_outcome(self._outcome)
+        self.states = self._outcome.states
 
     def verdicts(self) -> list[tuple[str, State, str]]:
         """Return (service, state, quorum margin or pod counts) for each service."""
@@ -169,24 +142,29 @@ class FailurePanel(Panel):
 
     def _select_most_affected(self) -> list[tuple[str, State, str]]:
         rows = {row[0]: row for row in self.verdicts()}
-        impact = {
-            name: self._workload_states[name].harm if name in self._workload_states else () for name in rows
-        }
+        workloads = self._outcome.workloads
+        impact = {name: workloads[name].harm if name in workloads else () for name in rows}
         names = list_service_rows(self.topology, most_affected(self.topology, impact))
         return [rows[name] for name in names]
 
     def _describe_margin(self, name: str) -> str:
         group = next((candidate for candidate in self.topology.raft_groups if candidate.name == name), None)
         if group is None:
-            pods = str(self._workload_states.get(name, ""))
-            return "; ".join(filter(None, (pods, self._loads.get(name), self._lost_access.get(name))))
-        connected = count_connected(self.topology, self._get_diagram_states(), self.voters_up(group))
+            return self._describe_pods(name)
+        connected = count_connected(self.topology, self._diagram_states, self.voters_up(group))
         margin = connected - group.quorum
         if margin < 0:
             return f"{connected} of {len(group.voters)} voters, {group.quorum} needed"
         if margin == 0:
             return f"{connected} of {len(group.voters)} voters: one more failure loses quorum"
         return f"{connected} of {len(group.voters)} voters, can lose {margin} more"
+
+    def _describe_pods(self, name: str) -> str:
+        details = [str(self._outcome.workloads.get(name, "")), self._outcome.lost_access.get(name, "")]
+        row = self._outcome.find_row(name)
+        if row and row.is_available and row.load is not None:
+            details.append(f"peak load {100 * row.load:,.0f} %")
+        return "; ".join(filter(None, details))
 
     def voters_up(self, group: RaftGroup) -> tuple[str, ...]:
         """Return the running voters of a Raft group."""
@@ -203,78 +181,49 @@ class FailurePanel(Panel):
 
     def picture(self) -> bytes:
         """Return the topology diagram with current states as a PNG."""
-        return render_png(plot_topology(self.topology, timeline_state=self._get_diagram_states()))
+        return render_png(plot_topology(self.topology, timeline_state=self._diagram_states))
 
     def settle(self) -> bool:
         """Return True: this panel displays each change before the call that made it returns."""
         return True
 
-    def _describe_failures(self) -> str:
-        return f"With {join_truncated(self.down) or 'nothing'} down"
-
     def describe(self) -> str:
-        """Summarise the service states in one sentence."""
-        service_states = ", ".join(
-            f"{name} unknown"
-            if name in self._unknown_services
-            else f"{name} {STATE_SYMBOLS[state]} {state.value}"
-            for name, state, _ in self._select_most_affected()
-        )
-        return (
-            f"{self._describe_failures()}: {'; '.join(filter(None, (self._worker_outage, service_states)))}"
-        )
+        """Return the title that `Cluster.fail` has for the same failures."""
+        return self._headline.title
 
     def _list_effects(self) -> list[tuple[str, State | None]]:
-        """Return the verdict above the diagram: the failures, then the affected services, worst first."""
-        affected: list[tuple[str, State]] = []
-        for name in list_service_rows(self.topology, self.states):
-            state = self.states[name]
-            if name in self._unknown_services:
-                continue
-            if name in self._workload_states and self._workload_states[name].interrupted:
-                affected.append((f"{name} interrupted", State.DEGRADED))
-            elif state is not State.UP:
-                affected.append((", ".join(filter(None, (f"{name} {state}", self._loads.get(name)))), state))
-        if self._worker_outage:
-            affected.insert(0, (self._worker_outage, State.DOWN))
-        effects = shorten_verdict(affected)
-        if self._unknown_services:
-            effects.append((f"{len(self._unknown_services):,} unknown", None))
-        if not effects:
-            effects.append(("every service is up", State.UP) if self.states else ("no services", None))
-        if self._blockers:
-            effects.append(("▲ see the review note above the table", None))
-        return [(f"{self._describe_failures()}:", None), *effects]
-
-    def _get_diagram_states(self) -> dict[str, State]:
-        known = {name: state for name, state in self.states.items() if name not in self._unknown_services}
-        return known | self._replica_states | mark_down(self.topology, self._failed_components)
+        """Return the title in the phrases that stay in view above the diagram."""
+        headline = self._headline
+        effects: list[tuple[str, State | None]] = [(headline.subject, None), *headline.clauses]
+        if headline.caveat or headline.fork:
+            effects.append(("▲ see the note above the table", None))
+        return effects
 
     def table(self, *, only_affected: bool = False) -> str:
         """Return the states of all services, or of those that are not up, as HTML, followed by the assumptions."""
         verdicts = self._select_most_affected()
         service_count = len(list_service_rows(self.topology, self.states))
         omitted = describe_omitted(service_count - len(verdicts), ".verdicts()")
+        workloads = self._outcome.workloads
         rows = []
         up_count = 0
         for name, state, margin in verdicts:
-            is_unknown = name in self._unknown_services
-            if only_affected and state is State.UP and not is_unknown:
+            is_unknown = name in self._outcome.unknown
+            has_lost_pods = name in workloads and bool(workloads[name].cause)
+            if only_affected and state is State.UP and not (is_unknown or has_lost_pods):
                 up_count += 1
             else:
                 rows.append((name, "unknown" if is_unknown else make_state_cell(state), margin))
         omitted += describe_unaffected(up_count)
-        outcome = "steady state after failover" if self.down else "normal operation"
-        caption = f"{self._describe_failures()}: {self._worker_outage or outcome}"
-        detail = "quorum or pods" if self._workload_states else "quorum or load" if self._loads else "quorum"
-        columns = ["service", "state", detail]
+        caption = self._headline.answer
+        columns = ["service", "state", "quorum or pods"]
         table = (
             html_table("meshlab-verdicts", caption, columns, rows)
             if rows
             else f"<p>{render_message(caption)}</p>"
         )
         return (
-            render_caveat(self._blockers)
+            render_caveat(self._headline.caveat)
             + table
             + "".join(f"<p>{render_message(note)}</p>" for note in omitted)
             + render_collapsed(f"Assumptions ({len(self._notes)})", self._notes)
@@ -283,31 +232,8 @@ class FailurePanel(Panel):
     @synchronized
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook: the table beside a picture of the diagram."""
-        figure = plot_topology(self.topology, timeline_state=self._get_diagram_states(), compact=True)
+        figure = plot_topology(self.topology, timeline_state=self._diagram_states, compact=True)
         return render_side_by_side(self.table(only_affected=True), Picture(figure, self.describe()).html())
-
-    def toggles(self) -> dict[str, list[str]]:
-        """Return the components that can fail, by heading."""
-        topology = self.topology
-        providers = [
-            component.name
-            for component in (
-                topology.orchestrator,
-                topology.discovery,
-                *topology.get_components(LoadBalancer),
-            )
-            if component
-        ]
-        links = [link.name for link in (*topology.links, *topology.get_components(Uplink))]
-        return {
-            "sites and zones": [
-                component.name
-                for component in (*topology.get_components(Site), *topology.get_components(Zone))
-            ],
-            **({"hosts": [host.name for host in topology.hosts]} if topology.hosts else {}),
-            "machines": [component.name for component in topology.get_components(Machine)],
-            "links and providers": [*links, *providers],
-        }
 
     def regions(self) -> dict[str, str]:
         return {"meshlab-verdict-box": "Service states"}
@@ -330,7 +256,7 @@ class FailurePanel(Panel):
     def _refresh(self) -> None:
         if self.diagram is not None:
             self.diagram.show(
-                self._get_diagram_states(),
+                self._diagram_states,
                 self.describe(),
                 failed=self._failed_components,
                 verdict=self._list_effects(),

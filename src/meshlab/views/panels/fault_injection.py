@@ -10,9 +10,9 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.record import HEADER_FILE, TIMELINE_FILE
 from meshlab.model import MeshlabError, Timeline, Topology
-from meshlab.model.units import humanize_duration
 from meshlab.views.panels.components.fault_options import FaultOption, list_fault_options
 from meshlab.views.panels.components.gate import NotYet, is_preapproved
 from meshlab.views.panels.components.panel import Panel, set_if_changed, synchronized
@@ -176,7 +176,7 @@ class BreakPanel(Panel):
     @property
     def _machine_needs_unseal(self) -> bool:
         vaults = [workload for workload in self.topology.workloads if workload.role == "vault"]
-        return any(workload.seal == "shamir" and self.machine in workload.machines for workload in vaults)
+        return any(workload.seal != "awskms" and self.machine in workload.machines for workload in vaults)
 
     def result(self) -> Path:
         """Return the recording's directory. With ``MESHLAB_APPROVE`` set, record the incident first.

@@ -7,9 +7,9 @@ from html import escape
 from textwrap import shorten
 from typing import TYPE_CHECKING
 
+from meshlab.base.reporting.html import html_table
+from meshlab.base.units import humanize_duration
 from meshlab.model import State, Timeline, Topology
-from meshlab.model.units import humanize_duration
-from meshlab.reporting.html import html_table
 from meshlab.views.panels.components.diagram import TimelineDiagram
 from meshlab.views.panels.components.panel import (
     Panel,

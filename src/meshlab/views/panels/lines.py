@@ -7,10 +7,10 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from meshlab.base.reporting.blocks import Section
 from meshlab.incident.report.blocks import Page
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import EVERY_LINE, lines
-from meshlab.reporting.blocks import Section
 from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewer
 from meshlab.views.panels.components.panel import Panel
 

@@ -8,12 +8,15 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from meshlab.base.reporting.html import html_table, render_message
+from meshlab.base.units import humanize_duration
 from meshlab.model import Interval, State, Timeline, Topology
-from meshlab.model.units import humanize_duration
-from meshlab.planning.latency.chains.course import RequestCourse, follow_requests
-from meshlab.reporting.html import html_table, render_message
 from meshlab.review.blockers import describe_blockers
-from meshlab.simulate import Prediction, Scenario, load_scenario, simulate
+from meshlab.simulate.requests.course import RequestCourse, apply_requests, follow_requests
+from meshlab.simulate.run.prediction import Prediction
+from meshlab.simulate.run.run import simulate
+from meshlab.simulate.scenario.file import load_scenario
+from meshlab.simulate.scenario.scenario import Scenario
 from meshlab.views.panels.components.background import LatestRequestWorker
 from meshlab.views.panels.components.diagram import TimelineDiagram, describe_states
 from meshlab.views.panels.components.panel import (
@@ -43,7 +46,7 @@ if TYPE_CHECKING:
     import ipywidgets as widgets
     from matplotlib.figure import Figure
 
-    from meshlab.parameters import Parameters
+    from meshlab.simulate.parameters import Parameters
 
 REPLICATE_CHOICES = (5, 20, 50, 200)
 
@@ -163,9 +166,9 @@ class ScenarioPanel(Panel):
         )
         chain_layers = prediction.typical().chain_layers
         replicas = chain_layers.list_replica_intervals() if chain_layers else []
-        result = ScenarioPanelResult(
-            request, prediction, replicas=replicas, requests=follow_requests(self.topology, prediction)
-        )
+        courses = follow_requests(self.topology, prediction)
+        prediction = replace(prediction, services=apply_requests(prediction, courses.values()).services)
+        result = ScenarioPanelResult(request, prediction, replicas=replicas, requests=courses)
         return result if self._container is None else self._add_timeline(result)
 
     def _add_timeline(self, result: ScenarioPanelResult) -> ScenarioPanelResult:

@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 from html import escape
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model.units import humanize_duration
-from meshlab.reporting.html import html_table
+from meshlab.base.reporting.html import html_table
+from meshlab.base.units import humanize_duration
 from meshlab.validation.results import describe_experiment
 from meshlab.validation.tables import TITLES
 from meshlab.views.panels.components.background import LatestRequestWorker

@@ -8,27 +8,23 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
+from meshlab.capacity.report.formatting import span
+from meshlab.capacity.whatif.change import Change, get_max_inter_site_latency, resolve_change
 from meshlab.model import Topology
-from meshlab.planning.report.formatting import span
-from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
-from meshlab.planning.whatif import (
-    Change,
-    WhatIfEvaluator,
-    WhatIfResult,
-    apply_change,
-    get_max_inter_site_latency,
-)
+from meshlab.model.resolved_design import resolve
+from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
 from meshlab.views.links import render_link
 from meshlab.views.panels.components.heap import freeze_heap
 from meshlab.views.panels.components.panel import Panel, synchronized
 from meshlab.views.progress_bar import render_progress_bar
 from meshlab.views.state_badges import render_status
-from meshlab.views.whatif_tables import render_result, summarize_result
+from meshlab.views.whatif_tables import get_verdict, render_result
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
 
-    from meshlab.planning.progress import Progress
+    from meshlab.capacity.progress import Progress
     from meshlab.views.plots.plan_files import WrittenPlan
 
 SECONDS_PER_MONTH = 31_557_600.0 / 12
@@ -41,7 +37,7 @@ EXPORT_PROGRESS_LABEL = f"computing {DEFAULT_SAMPLE_COUNT:,} Monte Carlo samples
 class WhatIfPanel(Panel):
     """Sliders that show how changes affect availability, latency, capacity and cost.
 
-    ``quick`` is the `WhatIfEvaluator` that computes and caches the results. The design editor extends this panel.
+    The design editor extends this panel.
 
     Parameters
     ----------
@@ -56,13 +52,14 @@ class WhatIfPanel(Panel):
     --------
     >>> from meshlab.model.spec import reference
     >>> panel = WhatIfPanel(reference())
-    >>> before = panel.answer.first.days_left.mid
+    >>> before = panel.answer.resources[0].days_left.mid
     >>> panel.set_sliders(growth=2.0)
-    >>> round(before / panel.answer.first.days_left.mid, 6)
+    >>> round(before / panel.answer.resources[0].days_left.mid, 6)
     2.0
     """
 
     name = "meshlab-whatif-panel"
+    samples = DEFAULT_SAMPLE_COUNT
 
     def __init__(
         self, topology: Topology, folder: Path | str = ".", *, design: str = "", seed: int = 0
@@ -71,10 +68,10 @@ class WhatIfPanel(Panel):
         self.topology = topology
         self.folder = Path(folder)
         self.design = design or topology.name
-        self.quick = WhatIfEvaluator(topology, seed=seed)
+        self.seed = seed
         self.change = Change()
         self.months = DEFAULT_MONTHS
-        self._baseline = self.quick  # a subclass that edits the design replaces `quick`
+        self._original = topology  # a subclass that edits the design replaces `topology`
         self._syncing_controls = False  # true while code sets the sliders, whose events are then ignored
         self._writer: threading.Thread | None = None  # runs the latest export
 
@@ -84,16 +81,20 @@ class WhatIfPanel(Panel):
         return self.months * SECONDS_PER_MONTH
 
     @property
-    def base(self) -> WhatIfResult:
-        """The result for the original design and the sliders' default values."""
-        return self._baseline(Change(), DEFAULT_MONTHS * SECONDS_PER_MONTH)
+    def base(self) -> EvaluatedDesign:
+        """The original design, with the sliders at their defaults."""
+        conditions = Conditions(DEFAULT_MONTHS * SECONDS_PER_MONTH, samples=self.samples, seed=self.seed)
+        return EvaluatedDesign(resolve(self._original), conditions)
 
     @property
-    def answer(self) -> WhatIfResult:
-        """The result for the current sliders."""
-        with self._lock:
-            evaluator, change, horizon = self.quick, self.change, self.horizon
-        return evaluator(change, horizon)
+    @synchronized
+    def answer(self) -> EvaluatedDesign:
+        """The design at the current sliders. Its figures are computed when they are read."""
+        change = self.change
+        conditions = Conditions(
+            self.horizon, change.growth, change.load, samples=self.samples, seed=self.seed
+        )
+        return EvaluatedDesign(resolve_change(resolve(self.topology), change.design), conditions)
 
     @synchronized
     def set_sliders(
@@ -166,7 +167,7 @@ class WhatIfPanel(Panel):
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
-        return render_result(self.answer, self.base, show_bars=False)
+        return render_result(self.answer, self.base)
 
     def export(
         self,
@@ -182,29 +183,26 @@ class WhatIfPanel(Panel):
         progress
             Called before each step with (completed, total, step name).
         tick
-            Called without arguments as the work advances, ``meshlab.planning.report.STEPS`` times.
+            Called without arguments as the work advances, ``meshlab.capacity.report.STEPS`` times.
 
         Raises
         ------
         InputError
             The folder cannot be written to.
         """
-        from meshlab.planning.report import compute_answers
+        from meshlab.capacity.report import compute_answers
         from meshlab.views.plots.plan_files import write_plans
 
         self.folder.mkdir(parents=True, exist_ok=True)
         with self._lock:
-            change = self.change
-            horizon = self.horizon
-            topology = self.topology
-            changes = self.describe_changes()
+            answer, changes = self.answer, self.describe_changes()
         results = compute_answers(
-            apply_change(topology, change),
-            horizon=horizon,
-            growth=change.growth,
-            load=change.load,
+            answer.resolved.spec,
+            horizon=answer.conditions.horizon_s,
+            growth=answer.conditions.growth,
+            load=answer.conditions.load,
             samples=samples,
-            seed=self.quick.seed,
+            seed=self.seed,
             progress=progress,
             tick=tick,
         )
@@ -215,11 +213,6 @@ class WhatIfPanel(Panel):
     def describe_changes(self) -> str:
         """Describe the current changes."""
         return format_change(self.change)
-
-    @synchronized
-    def describe(self) -> str:
-        """Describe the current changes and their results."""
-        return f"{self.describe_changes()[0].upper()}{self.describe_changes()[1:]}: {summarize_result(self.answer)}"
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
@@ -310,7 +303,7 @@ class WhatIfPanel(Panel):
         self._writer.start()
 
     def _run_export(self) -> None:
-        from meshlab.model.errors import MeshlabError
+        from meshlab.base.errors import MeshlabError
 
         changes = self.describe_changes()
         self._show_status(render_progress_bar(EXPORT_PROGRESS_LABEL, 0, 0))
@@ -335,7 +328,7 @@ class WhatIfPanel(Panel):
     def __repr__(self) -> str:
         return (
             f"WhatIfPanel of {self.topology.name}, for {span(self.horizon)}: {self.describe_changes()}."
-            f" {summarize_result(self.answer)}"
+            f" {get_verdict(self.answer).text}"
         )
 
 

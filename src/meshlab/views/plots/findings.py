@@ -7,11 +7,11 @@ from collections.abc import Collection, Mapping
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.messages.sanitize import sanitize_text
+from meshlab.base.units import humanize_duration
 from meshlab.incident.report.from_logs.lanes import Axis
 from meshlab.incident.report.from_logs.summary import brief, seconds
 from meshlab.model import State
-from meshlab.model.messages.sanitize import sanitize_text
-from meshlab.model.units import humanize_duration
 from meshlab.views.plots.lanes import TICK_INTERVALS_S
 from meshlab.views.plots.time_axis import get_or_create_axes
 from meshlab.views.style import GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR, get_state_style

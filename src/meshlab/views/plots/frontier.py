@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from itertools import cycle
 from typing import TYPE_CHECKING, cast
 
-from meshlab.planning.explore.chains.scores import ScoredDesign
-from meshlab.planning.explore.chains.search import ChainSearch
-from meshlab.planning.latency.hops import format_failed_share
+from meshlab.capacity.explore.chains.scores import ScoredDesign
+from meshlab.capacity.explore.chains.search import ChainSearch
+from meshlab.simulate.paths.hops import format_failed_share
 from meshlab.views import style
 from meshlab.views.plots.pareto_front import ask_for_prices
 

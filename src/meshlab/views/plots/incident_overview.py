@@ -6,6 +6,7 @@ import math
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
+from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.incident.clocks.zones import get_tzinfo
 from meshlab.incident.detect.chains.outages import FAULT_BY_STATE
 from meshlab.incident.detect.chains.replicas import read_intervals
@@ -14,7 +15,6 @@ from meshlab.incident.detect.interface import UNKNOWN_TIME
 from meshlab.incident.report.facts import ReportFacts
 from meshlab.incident.report.response import Response
 from meshlab.model import State
-from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.views import style
 from meshlab.views.plots.failed_requests import has_failed_requests, plot_failed_requests
 

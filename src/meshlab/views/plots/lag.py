@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.model import State
 from meshlab.model.chains.states import MIN_LIMIT_S, ReplicaState
-from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.views.style import BACKGROUND_COLOUR, MUTED_COLOUR, TEXT_COLOUR, get_state_style
 
 if TYPE_CHECKING:

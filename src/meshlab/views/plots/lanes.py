@@ -10,9 +10,9 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from html import escape
 
+from meshlab.base.messages.sanitize import sanitize_text
+from meshlab.base.units import humanize_duration
 from meshlab.incident.report.from_logs.lanes import Axis, Lane, Mark
-from meshlab.model.messages.sanitize import sanitize_text
-from meshlab.model.units import humanize_duration
 from meshlab.views.style import STATE_STYLES
 
 HEADER_PX, LABEL_PX, ROW_PX, PADDING_PX = 34, 17, 22, 8

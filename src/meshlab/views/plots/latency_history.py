@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-    from meshlab.planning.latency.over_time import LatencyHistory
+    from meshlab.simulate.latency.over_time import LatencyHistory
 
 _LINE_STYLES = {"p99": ("#0072b2", ":"), "p95": ("#0072b2", "--"), "p50": (style.TEXT_COLOUR, "-")}
 _FAILURE_STRIP_HEIGHT = 0.24

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from meshlab.base.units import humanize_duration
 from meshlab.model import SERVICES, Estimate
-from meshlab.model.units import humanize_duration
 from meshlab.views.plots.time_axis import format_time_axis, get_or_create_axes
 from meshlab.views.style import GRID_COLOUR, TEXT_COLOUR
 
@@ -32,20 +32,15 @@ def plot_outages(
     predicted: Mapping[str, Estimate],
     observed: Mapping[str, float],
     *,
-    uncertainty: Mapping[str, float] | None = None,
     ranges: Mapping[str, tuple[float, float]] | None = None,
     title: str = "Predicted and observed downtime per service",
     ax: Axes | None = None,
 ) -> Figure:
     """Plot outage seconds per service: a bar for the predicted 90 % interval and a diamond for the observation.
 
-    Whiskers span `ranges` (shortest, longest) where given, otherwise ± `uncertainty`.
+    Whiskers span `ranges` (shortest, longest) where given.
     """
-    margins = {name: (uncertainty or {}).get(name, 0.0) for name in observed}
-    whiskers = {
-        name: (observed_s - margins[name], observed_s + margins[name])
-        for name, observed_s in observed.items()
-    }
+    whiskers = {name: (observed_s, observed_s) for name, observed_s in observed.items()}
     whiskers.update(ranges or {})
     names = [n for n in SERVICES if n in predicted or n in observed]
     names += sorted((set(predicted) | set(observed)) - set(names))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
-from meshlab.planning.explore import Exploration
+from meshlab.capacity.explore import Exploration
 from meshlab.views import style
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ _TODAY = "today"
 
 
 def plot_pareto_front(exploration: Exploration, ax: Axes | None = None) -> Figure:
-    """Plot the summed yearly downtime of the compared services against monthly cost, with its 90 % interval.
+    """Plot the yearly downtime of each design's worst service against monthly cost, with its 90 % interval.
 
     A Pareto-optimal design may appear dominated, because latency and time to exhaustion also count but are not
     drawn.
@@ -73,9 +73,8 @@ def plot_pareto_front(exploration: Exploration, ax: Axes | None = None) -> Figur
         )  # fmt: skip
     ax.set_ylim(0, 1.12 * ax.get_ylim()[1])
     ax.set_xlabel("USD per month (bars: 90 % interval)")
-    services = exploration.services
-    subject = f"of {services[0]}" if len(services) == 1 else f"summed over all {len(services):,} services"
-    ax.set_ylabel(f"minutes of downtime per year, {subject}")
+    services = dict.fromkeys(candidate.worst for candidate in exploration.designs)
+    ax.set_ylabel(f"minutes of downtime per year, of {' or '.join(services)}")
     ax.set_title(
         f"Recommended design: {recommended_name}" if recommended_name else "No design meets the constraints",
         loc="left", weight="bold", color=style.TEXT_COLOUR, fontsize=13,

@@ -6,11 +6,10 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, cast
 
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.planning.explore.formatting import format_failure_share
-from meshlab.planning.report.answers import Answers
-from meshlab.planning.report.chapters.availability import describe_main_cause
-from meshlab.planning.report.formatting import (
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.capacity.report.answers import Answers
+from meshlab.capacity.report.chapters.availability import describe_main_cause
+from meshlab.capacity.report.formatting import (
     DAYS,
     MOST_YEARS,
     counted,
@@ -22,21 +21,20 @@ from meshlab.planning.report.formatting import (
     years,
     years_between,
 )
+from meshlab.simulate.paths.hops import format_failed_share
 from meshlab.views import style
 from meshlab.views.shortlist import most_affected
-from meshlab.views.state_badges import render_png
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
     from matplotlib.text import Text
 
-    from meshlab.availability import ServiceAvailability
-    from meshlab.planning.cost import CostItem
-    from meshlab.planning.latency import Latency
-    from meshlab.planning.report.dates import Runout
+    from meshlab.capacity.cost import CostItem
+    from meshlab.capacity.report.dates import Runout
+    from meshlab.simulate.availability import ServiceAvailability
+    from meshlab.simulate.latency import Latency
 
-DPI = 150
 _ANNOTATION_GID = "beside"
 """Marks the row summaries to the right of the axes, which `_fit_margins` measures."""
 _MANAGED_AXES_GID = "meshlab-chart"
@@ -58,66 +56,36 @@ _AVAILABILITY_MARKS = ((526.0, "99.9 %"), (52.6, "99.99 %"), (5.26, "99.999 %"))
 """Yearly downtime in minutes, with its availability. A year has 525,960 minutes."""
 
 
-def render_plan_figures(answers: Answers, dpi: int = DPI) -> dict[str, bytes]:
-    """Return the plan's figures as PNGs, by name."""
-    return {name: render_png(draw(), dpi) for name, draw in get_figure_factories(answers).items()}
-
-
 def get_figure_factories(answers: Answers) -> dict[str, Callable[[], Figure]]:
     """Return a drawing function for each figure that has data, by name."""
+    from meshlab.capacity.explore.pool_totals import compute_pool_totals
+    from meshlab.views.plots.pool_capacity import plot_bill, plot_purchases
     from meshlab.views.topology.plot import plot_topology
+
+    sizing, schedule, services = answers.sizing, answers.schedule, answers.services
+
+    def draw_purchases() -> Figure:
+        totals = compute_pool_totals(sizing, [order.change for order in schedule.orders])
+        return plot_purchases(sizing, schedule, totals, has_bill=False)
+
+    def draw_availability() -> Figure:
+        downtimes = {name: result.unavailability for name, result in services.items()}
+        return plot_availability(
+            {name: services[name] for name in most_affected(answers.topology, downtimes)}
+        )
 
     if not answers.has_figures:
         return {}
     candidates: dict[str, tuple[bool, Callable[[], Figure]]] = {
-        "purchases": (bool(answers.schedule), lambda: _draw_purchases(answers)),
-        "bill": (bool(answers.schedule and answers.schedule.usd_after), lambda: _draw_bill(answers)),
+        "purchases": (True, draw_purchases),
+        "bill": (bool(schedule.usd_after), lambda: plot_bill(schedule)),
         "design": (True, lambda: plot_topology(answers.topology)),
-        "availability": (bool(answers.services), lambda: availability_figure(answers)),
-        "latency": (bool(answers.requests), lambda: latency_figure(answers)),
-        "runout": (bool(answers.runouts), lambda: runout_figure(answers)),
-        "cost": (True, lambda: cost_figure(answers)),
+        "availability": (bool(services), draw_availability),
+        "latency": (bool(answers.requests), lambda: plot_latency(answers.requests)),
+        "runout": (bool(answers.runouts), lambda: plot_runouts(answers.runouts, answers.horizon)),
+        "cost": (True, lambda: plot_cost(answers.bill, answers.total)),
     }
     return {name: draw for name, (has_data, draw) in candidates.items() if has_data}
-
-
-def _draw_bill(answers: Answers) -> Figure:
-    from meshlab.views.plots.pool_capacity import plot_bill
-
-    assert answers.schedule is not None
-    return plot_bill(answers.schedule)
-
-
-def _draw_purchases(answers: Answers) -> Figure:
-    from meshlab.planning.explore.pool_totals import compute_pool_totals
-    from meshlab.views.plots.pool_capacity import plot_purchases
-
-    assert answers.sizing is not None and answers.schedule is not None
-    totals = compute_pool_totals(answers.sizing, [order.change for order in answers.schedule.orders])
-    return plot_purchases(answers.sizing, answers.schedule, totals)
-
-
-def availability_figure(answers: Answers) -> Figure:
-    """Draw `plot_availability` for a plan."""
-    shown_services = most_affected(
-        answers.topology, {name: result.unavailability for name, result in answers.services.items()}
-    )
-    return plot_availability({name: answers.services[name] for name in shown_services})
-
-
-def latency_figure(answers: Answers) -> Figure:
-    """Draw `plot_latency` for a plan."""
-    return plot_latency(answers.requests)
-
-
-def runout_figure(answers: Answers) -> Figure:
-    """Draw `plot_runouts` for a plan."""
-    return plot_runouts(answers.runouts, answers.horizon)
-
-
-def cost_figure(answers: Answers) -> Figure:
-    """Draw `plot_cost` for a plan."""
-    return plot_cost(answers.bill, answers.total)
 
 
 def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | None = None) -> Figure:
@@ -253,7 +221,7 @@ def _get_extent_s(latency: Latency) -> float:
 def _describe_request(latency: Latency) -> str:
     if latency.saturated:
         return f"{latency.saturated} is saturated"
-    failures = f"{format_failure_share(latency.failing)} fail"
+    failures = f"{format_failed_share(latency.failing)} fail"
     if not math.isfinite(latency.p99.value):
         return failures
     return f"p99 {milliseconds(latency.p99.value)}, {failures if latency.failing else f'mostly {latency.dominant}'}"

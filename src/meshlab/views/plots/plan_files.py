@@ -5,13 +5,21 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from meshlab.model.errors import InputError
-from meshlab.planning.explore import Exploration
-from meshlab.planning.progress import Progress, StepCounter
-from meshlab.planning.report import Answers, Report, Signature, capacity_plan, html, markdown
-from meshlab.reporting.blocks import Number
+from meshlab.base.errors import InputError
+from meshlab.base.folders import write_document
+from meshlab.base.reporting.blocks import Figure, Number, to_plain_text
+from meshlab.capacity.explore import Exploration
+from meshlab.capacity.progress import Progress, StepCounter
+from meshlab.capacity.report import Answers, Report, Signature, capacity_plan, html, markdown
+from meshlab.capacity.report.chapters.tables import TextTable
+from meshlab.views.state_badges import render_png, render_svg_image
 
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure as Drawing
+
+_DPI = 150
 _SUPPORTED_SUFFIXES = (".html", ".md")
 
 
@@ -41,32 +49,6 @@ def check_output(path: Path) -> None:
         raise InputError.single(str(path), f"directory {path.parent} does not exist", "create it first")
 
 
-def write_plan(
-    answers: Answers,
-    path: Path,
-    *,
-    design: str = "",
-    note: str = "",
-    exploration: Exploration | None = None,
-    signed: Signature | None = None,
-    progress: Progress | None = None,
-) -> WrittenPlan:
-    """Write a capacity plan in the format given by the file suffix.
-
-    `progress` is called before each figure and document with (completed, total, step name). The other keyword
-    arguments are passed to the report builder.
-
-    Raises
-    ------
-    InputError
-        The file cannot be written.
-    """
-    [written_plan] = write_plans(
-        answers, [path], design=design, note=note, exploration=exploration, signed=signed, progress=progress
-    )
-    return written_plan
-
-
 def write_plans(
     answers: Answers,
     paths: Sequence[Path],
@@ -74,43 +56,60 @@ def write_plans(
     design: str = "",
     note: str = "",
     exploration: Exploration | None = None,
+    comparison: TextTable | None = None,
     signed: Signature | None = None,
     progress: Progress | None = None,
+    overwrite: bool = False,
 ) -> tuple[WrittenPlan, ...]:
-    """Like `write_plan`, but write several files and draw the figures only once."""
-    from meshlab.views.plots.plan_figures import DPI, get_figure_factories
-    from meshlab.views.state_badges import render_png
+    """Write a capacity plan to each path, in the format of its suffix. Each figure is built only once.
+
+    `progress` is called before each figure and document with (completed, total, step name). For `overwrite`, see
+    `write_document`. The other keyword arguments are passed to the report builder.
+    """
+    from meshlab.views.plots.plan_figures import get_figure_factories
 
     for path in paths:
         check_output(path)
-    report = capacity_plan(answers, design=design, note=note, exploration=exploration, signed=signed)
+    report = capacity_plan(
+        answers, design=design, note=note, exploration=exploration, comparison=comparison, signed=signed
+    )
     factories = get_figure_factories(answers)
-    pictures = {}
-    steps = StepCounter(len(factories) + len(paths), progress)
-    for name, draw in factories.items():
+    blocks = (block for section in report.sections for block in section.blocks)
+    shown = {block.name: block for block in blocks if isinstance(block, Figure) and block.name in factories}
+    suffixes = {path.suffix for path in paths}
+    images: dict[str, str] = {}
+    pictures: dict[str, bytes] = {}
+    steps = StepCounter(len(shown) + len(paths), progress)
+    for name in filter(shown.__contains__, factories):
         steps.begin(f"drawing the {name} figure")
-        pictures[name] = render_png(draw(), DPI)
+        figure = factories[name]()
+        if ".md" in suffixes:
+            pictures[name] = render_png(figure, _DPI)
+        if ".html" in suffixes:
+            images[name] = _render_image(figure, to_plain_text(shown[name].caption))
     written_plans = []
     for path in paths:
         steps.begin(path.name)
-        written_plans.append(WrittenPlan(_write_document(path, report, pictures), report))
+        files = (
+            {path: html(report, images)}
+            if path.suffix == ".html"
+            else _render_markdown(path, report, pictures)
+        )
+        write_document(files, overwrite=overwrite)
+        written_plans.append(WrittenPlan(tuple(files), report))
     steps.end()
     return tuple(written_plans)
 
 
-def _write_document(path: Path, report: Report, pictures: Mapping[str, bytes]) -> tuple[Path, ...]:
-    files = [path]
-    try:
-        if path.suffix == ".html":
-            path.write_text(html(report, pictures), encoding="utf-8")
-        else:
-            names = {name: f"{path.stem}-{name}.png" for name in pictures}
-            path.write_text(markdown(report, names), encoding="utf-8")
-            for name, picture in pictures.items():
-                files.append(path.with_name(names[name]))
-                files[-1].write_bytes(picture)
-    except OSError as error:
-        raise InputError.single(
-            str(path), f"cannot be written: {error.strerror}", "choose another path"
-        ) from None
-    return tuple(files)
+def _render_image(figure: Drawing, caption: str) -> str:
+    """Return an ``<img>`` tag with SVG whose text the browser draws. That takes half the time of a PNG."""
+    import matplotlib
+
+    with matplotlib.rc_context({"svg.fonttype": "none"}):
+        return render_svg_image(figure, caption)
+
+
+def _render_markdown(path: Path, report: Report, pictures: Mapping[str, bytes]) -> dict[Path, str | bytes]:
+    names = {name: f"{path.stem}-{name}.png" for name in pictures}
+    figures = {path.with_name(names[name]): picture for name, picture in pictures.items()}
+    return {path: markdown(report, names), **figures}

@@ -8,25 +8,27 @@ from datetime import date, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from meshlab.model.chains.load import build_chain_load, describe_margins
+from meshlab.base.units import is_decimal_size
+from meshlab.capacity.chains import find_first_limits
+from meshlab.capacity.forecast.demand import RESOURCES
+from meshlab.capacity.forecast.exhaustion import list_exhaustions
+from meshlab.capacity.forecast.headroom import Exhaustion
+from meshlab.capacity.forecast.overloads import REQUEST_LOAD, Overload
+from meshlab.capacity.usage.sample import SAMPLE_USAGE_NOTE
+from meshlab.model.chains.load import build_chain_load
 from meshlab.model.imported_chains import list_chains
-from meshlab.model.units import is_decimal_size
-from meshlab.planning.capacity.demand import RESOURCES
-from meshlab.planning.capacity.exhaustion import list_exhaustions
-from meshlab.planning.capacity.headroom import Exhaustion
-from meshlab.planning.capacity.overloads import REQUEST_LOAD, Overload
-from meshlab.planning.capacity.spare import SpareCapacity
-from meshlab.planning.chains import find_first_limits
-from meshlab.planning.usage.sample import SAMPLE_USAGE_NOTE
+from meshlab.model.resolved_design import ResolvedDesign, resolve
+from meshlab.simulate.verdict.rates import find_max_rate
+from meshlab.simulate.verdict.table import get_loss_table
 from meshlab.views import style
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-    from meshlab.planning.explore.pool_totals import PoolTotals
-    from meshlab.planning.explore.sizing import Sizing
-    from meshlab.planning.purchasing.schedule import Schedule
+    from meshlab.capacity.explore.pool_totals import PoolTotals
+    from meshlab.capacity.explore.sizing import Sizing
+    from meshlab.capacity.purchasing.schedule import Schedule
 
 _REQUESTS_COLOUR = "#0072b2"
 _LIMIT_COLOUR = "#b3261e"
@@ -37,11 +39,18 @@ _MAX_LIMITS = 5
 
 
 def plot_purchases(
-    sizing: Sizing, schedule: Schedule, totals: PoolTotals | None, ax: Axes | None = None
+    sizing: Sizing,
+    schedule: Schedule,
+    totals: PoolTotals | None,
+    ax: Axes | None = None,
+    *,
+    has_bill: bool = True,
 ) -> Figure:
     """Draw a panel for each limit, earliest first, and one for the bill; on `ax`, only the first limit."""
     from matplotlib.figure import Figure
 
+    if not has_bill:
+        schedule = replace(schedule, usd_today=0.0)  # A bill without prices gets no panel.
     draw_pool = partial(
         plot_pool_capacity,
         totals,
@@ -122,27 +131,34 @@ def _draw_overload(item: Overload, sizing: Sizing, schedule: Schedule, ax: Axes)
         )
         for quantile in (0.05, 0.5, 0.95)
     )
-    spare = SpareCapacity(design, mid)
-    low, mid, high = (load.on(spare.loss.survivors) for load in (low, mid, high))
+    row = item.finding.deciding_row
+    low, mid, high = (load.on(row.survivors if row else ()) for load in (low, mid, high))
     scale = mid.replica_limit or 1.0
     offsets = range((schedule.end - schedule.day).days + 1)
     days: Any = [schedule.day + timedelta(offset) for offset in offsets]
     curves = [[scale * (load.count_busy_replicas(n) or 0.0) for n in offsets] for load in (low, mid, high)]
     ax.fill_between(days, curves[0], curves[2], color=_REQUESTS_COLOUR, alpha=0.18, lw=0)
     ax.plot(days, curves[1], color=_REQUESTS_COLOUR, lw=1.8, label="peak")
-    limits = [_find_request_limit(spare)]
-    label = "limit after a loss" if item.domain else "limit"
-    ax.axhline(limits[0], color=_LIMIT_COLOUR, lw=1.6, label=f"{label}, {describe_margins([mid])}")
+    designs = [design]
     for order in schedule.orders:
-        design = order.change.apply_to_machines(design)
-        limits.append(_find_request_limit(SpareCapacity(design, mid)))
+        designs.append(order.change.apply_to_machines(designs[-1]))
+    days_ahead = ((item.date or item.earliest) - schedule.day).days
+    limits = [
+        _find_request_limit(resolve(variant, schedule.day).look_ahead(days_ahead), item.finding.service)
+        for variant in designs
+    ]
+    ax.axhline(limits[0], color=_LIMIT_COLOUR, lw=1.6, label="limit for N+1")
     _draw_orders_and_date(ax, schedule, limits, item.date)
     ax.set_title(f"Requests to {item.workload}"[:60], loc="left", fontsize=11, parse_math=False)
     _finish_axes(ax, "requests per second" if mid.replica_limit else "replicas")
 
 
-def _find_request_limit(spare: SpareCapacity) -> float:
-    return spare.demand.max_load * spare.loss.serving if spare.max_rate is None else spare.max_rate
+def _find_request_limit(design: ResolvedDesign, service: str) -> float:
+    """Return the highest load that keeps N+1: in requests per second, or else in busy replicas."""
+    if (rate := find_max_rate(design, service)) is not None:
+        return rate
+    rows = get_loss_table(design).judge(service).rows
+    return min(row.chain.load.max_load * len(row.survivors) for row in rows)
 
 
 def _draw_orders_and_date(ax: Axes, schedule: Schedule, limits: list[float], day: date | None) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from pathlib import Path
 
 from meshlab.incident.rank.scenario import has_topology
@@ -18,7 +17,6 @@ from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewe
 from meshlab.views.plots.incident_overview import plot_overview
 from meshlab.views.plots.lag import plot_lags
 from meshlab.views.plots.lanes import render_swimlanes
-from meshlab.views.plots.outages import plot_comparison
 from meshlab.views.plots.replay import plot_replay_diagrams, plot_replay_lanes
 from meshlab.views.plots.shifts import plot_shifts
 from meshlab.views.state_badges import render_png
@@ -33,33 +31,20 @@ _PREVIEW_STYLE = (
 )
 
 
-@dataclass(frozen=True)
-class ReportFiles:
-    """The files of a written report."""
-
-    html: Path
-    markdown: Path
-    timeline: Path
-    outages: Path
-
-
 def render_report_figures(report: Report) -> dict[str, bytes]:
     """Return the report's figures as PNGs, by name."""
-    return render_overview(report) | _render_cluster(report) | _render_series(report) | _render_lags(report)
+    pictures = render_overview(report) | _render_cluster(report)
+    if report.facts.shifts:
+        pictures["series"] = render_png(plot_shifts(report.facts.shifts), dpi=110)
+    if report.facts.replicas:
+        pictures["lag"] = render_png(plot_lags(report.facts.replicas), dpi=110)
+    return pictures
 
 
 def render_overview(report: Report) -> dict[str, bytes]:
     """Return the one figure of the two pages; nothing if the incident has no dated event."""
     figure = plot_overview(report.facts, report.timeline.response)
     return {OVERVIEW: render_png(figure, dpi=150)} if figure else {}
-
-
-def _render_series(report: Report) -> dict[str, bytes]:
-    return {"series": render_png(plot_shifts(report.facts.shifts), dpi=110)} if report.facts.shifts else {}
-
-
-def _render_lags(report: Report) -> dict[str, bytes]:
-    return {"lag": render_png(plot_lags(report.facts.replicas), dpi=110)} if report.facts.replicas else {}
 
 
 def _render_cluster(report: Report) -> dict[str, bytes]:
@@ -84,11 +69,6 @@ def render_report_page(report: Page, pictures: Mapping[str, bytes]) -> str:
     if isinstance(report, Report) and report.facts.lanes:
         figures["lanes"] = render_swimlanes(report.facts.lanes)
     return html(report, figures, load_viewer_script() if log_data else "")
-
-
-def render_report(report: Report, at: Path, *, links: bool = True) -> tuple[str, str]:
-    """Return the pages and their appendix as one HTML text, and as Markdown with links relative to `at`."""
-    return render_report_page(report, render_report_figures(report)), markdown(report, at=at, links=links)
 
 
 def render_html_files(report: Report, file: Path, pictures: Mapping[str, bytes]) -> dict[Path, str]:
@@ -134,23 +114,3 @@ def render_preview(report: Report, pictures: Mapping[str, bytes]) -> str:
 
 def _name_companion(file: Path, ending: str) -> Path:
     return file.with_name(f"{file.stem}-{ending}")
-
-
-def write_report(report: Report, folder: Path) -> ReportFiles:
-    """Write report.html and report.md for a recording, their appendices, and figures of its states and outages."""
-    folder.mkdir(parents=True, exist_ok=True)
-    pictures = render_report_figures(report)
-    files = ReportFiles(
-        folder / "report.html", folder / "report.md", folder / "timeline.png", folder / "outages.png"
-    )
-    files.timeline.write_bytes(
-        pictures.get("replay") or render_png(plot_replay_lanes(report.topology, report.observed, None))
-    )
-    files.outages.write_bytes(render_png(plot_comparison(report.outages)))
-    contents = {
-        **render_html_files(report, files.html, pictures),
-        **render_markdown_files(report, files.markdown, pictures),
-    }
-    for file, content in contents.items():
-        file.write_bytes(content.encode() if isinstance(content, str) else content)
-    return files

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-    from meshlab.planning.latency.chains.course import RequestRow
+    from meshlab.simulate.requests.course import RequestRow
 
 MAX_CHAINS = 3
 """More columns than this are too narrow to read."""
@@ -93,7 +93,8 @@ def _draw_rates(axes: Axes, rows: Sequence[RequestRow]) -> None:
         alpha=0.5,
         label="offered",
     )
-    axes.step(times, served, where="post", color=_SERVED_COLOUR, label="served")
+    # A request counts when it arrives. While a queue grows, more are served in the end than the replicas' limit.
+    axes.step(times, served, where="post", color=_SERVED_COLOUR, label="served, also\nafter queueing")
     axes.fill_between(times, failed, step="post", color=failure_colour, alpha=0.4, label="failed")
     # The outline keeps a failure of a second visible on an axis of hours.
     axes.step(times, failed, where="post", color=failure_colour, linewidth=1.0)

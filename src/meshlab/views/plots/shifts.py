@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.incident.parse.shifts import Shift, describe_shift, format_value
-from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.views.style import BACKGROUND_COLOUR, GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple, get_args
 
 import numpy as np
 
-from meshlab.model.units import Dimension, UnitError, parse_with_unit
+from meshlab.base.units import Dimension, UnitError, parse_with_unit
 
 if TYPE_CHECKING:
     import pandas as pd

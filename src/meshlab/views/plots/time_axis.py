@@ -6,8 +6,8 @@ import math
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.units import humanize_duration
 from meshlab.model import State, Timeline
-from meshlab.model.units import humanize_duration
 from meshlab.views.style import BACKGROUND_COLOUR, MUTED_COLOUR
 
 if TYPE_CHECKING:

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.units import humanize_duration
 from meshlab.model import SERVICES, Interval, State, Timeline, Topology
 from meshlab.model.timeline import NOT_CREATED_YET
-from meshlab.model.units import humanize_duration
 from meshlab.views.plots.time_axis import find_active_span, format_time_axis, get_or_create_axes
 from meshlab.views.shortlist import most_affected
 from meshlab.views.style import GRID_COLOUR, MUTED_COLOUR, STATE_STYLES, TEXT_COLOUR, get_state_style

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-    from meshlab.planning.usage.summary import UsageRow
+    from meshlab.capacity.usage.summary import UsageRow
 
 MAX_PANELS = 6
 

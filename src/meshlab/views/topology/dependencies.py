@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model import State, Topology, Workload
 from meshlab.model.dependencies.edges import Dependency, list_dependencies
 from meshlab.model.health.serving import list_group_nodes
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.planning.latency.workloads import resolve_endpoint
+from meshlab.simulate.latency.workloads import resolve_endpoint
 from meshlab.simulate.run.steady_state import PermanentFailures
 from meshlab.views import style
 from meshlab.views.topology.canvas import Canvas

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.units import humanize_bandwidth, humanize_size
 from meshlab.model import Component, Link, Machine, RaftGroup, Site, Zone
 from meshlab.model.components import Host, LoadBalancer, Uplink, Workload
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.model.units import humanize_bandwidth, humanize_size
 from meshlab.views.topology.drawing import TopologyDrawer
 from meshlab.views.topology.links import describe_link
 from meshlab.views.topology.places import describe_site_type

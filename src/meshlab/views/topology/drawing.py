@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING
 
 from meshlab.model import Machine, Site, State, Topology, Zone
 from meshlab.model.components import Uplink
@@ -15,6 +16,7 @@ from meshlab.views.topology.links import draw_site_links, draw_site_mesh, list_d
 from meshlab.views.topology.machines import draw_card, measure_card_height
 from meshlab.views.topology.places import draw_providers, draw_site, draw_title
 from meshlab.views.topology.pools import group_machines
+from meshlab.views.topology.replicas import mark_replicas
 from meshlab.views.topology.services import (
     draw_other_components,
     draw_rails,
@@ -25,6 +27,9 @@ from meshlab.views.topology.services import (
 )
 from meshlab.views.topology.shapes import Drawing
 from meshlab.views.topology.users import draw_users
+
+if TYPE_CHECKING:
+    from meshlab.simulate.verdict.outcome import Outcome
 
 
 class TopologyDrawer:
@@ -133,3 +138,9 @@ def mark_down(topology: Topology, failed: Iterable[str]) -> dict[str, State]:
     machines = [machine.name for name in sorted(names) for machine in topology.machines_in(name)]
     running = {machine.name: State.UP for machine in topology.machines}
     return running | dict.fromkeys((*sorted(names), *zones, *machines), State.DOWN)
+
+
+def mark_outcome(outcome: Outcome) -> dict[str, State]:
+    """Return the known states of the services, replicas and machines after a failure."""
+    known = {name: state for name, state in outcome.states.items() if name not in outcome.unknown}
+    return known | mark_replicas(outcome) | mark_down(outcome.topology, outcome.down)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from itertools import combinations, pairwise
 
+from meshlab.base.units import humanize_bandwidth
 from meshlab.model import Link, State, Topology
 from meshlab.model.network.internet import get_internet_routes, list_chain_sites
 from meshlab.model.network.reachability import network_classes, path_components
-from meshlab.model.units import humanize_bandwidth
 from meshlab.views import style
 from meshlab.views.topology.canvas import Canvas, measure_state_chip
 from meshlab.views.topology.layout import GUTTER, SiteLayout

@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Hashable
 from dataclasses import dataclass
 
+from meshlab.base.units import humanize_bytes
 from meshlab.model import Machine, Topology
-from meshlab.model.units import humanize_bytes
 
 MIN_POOL_SIZE = 5
 MAX_CARDS_PER_PLACE = 12

@@ -6,20 +6,21 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from meshlab.model import State, Topology
-from meshlab.model.chains.load import FULL, build_chain_load
 from meshlab.model.components import Workload
+from meshlab.model.resolved_design import resolve
+from meshlab.simulate.verdict.outcome import settle_outcome
 
 if TYPE_CHECKING:
-    from meshlab.simulate.run.steady_state import Stopped, WorkloadState
+    from meshlab.simulate.verdict.outcome import Outcome
 
 
-def mark_replicas(topology: Topology, results: Iterable[WorkloadState], stopped: Stopped) -> dict[str, State]:
+def mark_replicas(outcome: Outcome) -> dict[str, State]:
     """Return ``up`` or ``down`` for each chain replica in a steady state."""
     states = {}
-    for result in results:
-        workload = topology.workload(result.name)
+    for result in outcome.workloads.values():
+        workload = outcome.topology.workload(result.name)
         if workload.is_blockchain:
-            serving = set(result.nodes).difference(stopped.get(workload.name, ()))
+            serving = set(result.nodes).difference(outcome.stopped.get(workload.name, ()))
             for machine in workload.machines[: workload.replicas]:
                 states[f"{workload.name}@{machine}"] = State.UP if machine in serving else State.DOWN
     return states
@@ -34,22 +35,32 @@ def describe_replicas(
     if lost := [state for state in own_states if state and not state.serving]:
         worst = max(lost, key=lambda state: state.severity)
         return (str(worst) if len(lost) == len(hosts) else f"{lost.count(worst)} {worst}"), worst
+    return _describe_survivors(topology, workload, states) if hosts else None
+
+
+def _describe_survivors(
+    topology: Topology, workload: Workload, states: Mapping[str, State]
+) -> tuple[str, State] | None:
+    """Return the load of the replicas that serve, and the state that the users of their chain see."""
     service_state = states.get(workload.name, State.UP)
-    if not hosts or service_state is State.UP:
-        return None
-    all_states = [
-        (name, _find_state(member, name, states))
-        for member in topology.platform.get_group(workload).members
-        for name in member.machines[: member.replicas]
+    design = resolve(topology).upgraded
+    has_started = workload.name in design.topology
+    members = design.topology.platform.get_group(workload.name).members if has_started else ()
+    replicas = [
+        (machine, _find_state(member, machine, states))
+        for member in members
+        for machine in member.machines[: member.replicas]
     ]
-    serving = [name for name, state in all_states if state is State.UP]
-    is_unknown = any(state is None for _, state in all_states)
-    if not service_state.serving or is_unknown or len(serving) == len(all_states):
-        return str(service_state), service_state
-    load = build_chain_load(topology, workload).on(serving).get_load(len(serving))
-    if load is None:
-        return "serving", State.UP
-    return f"load {100 * load:,.0f} %", State.DEGRADED if load > FULL else State.UP
+    lost = [machine for machine, state in replicas if state is not State.UP]
+    is_unknown = any(state is None for _, state in replicas)
+    if is_unknown or not lost:
+        return None if service_state is State.UP else (str(service_state), service_state)
+    row = settle_outcome(design, lost).find_row(workload.name)
+    # A chain can also be down for another reason than its load, such as a dependency.
+    explains_state = row and (service_state.serving or not row.state.serving)
+    if row and explains_state and row.is_available and row.load is not None:
+        return f"load {100 * row.load:,.0f} %", row.state
+    return ("serving", State.UP) if service_state.serving else (str(service_state), service_state)
 
 
 def _find_state(workload: Workload, machine: str, states: Mapping[str, State]) -> State | None:

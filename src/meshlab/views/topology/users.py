@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from meshlab.base.units import humanize_duration
 from meshlab.model import Topology
 from meshlab.model.components.settings import UserGroup, list_shown_users
 from meshlab.model.network.internet import list_chain_sites
-from meshlab.model.units import humanize_duration
 from meshlab.views import style
 from meshlab.views.topology.canvas import Canvas
 from meshlab.views.topology.layout import UPLINK_LINE_INDENT

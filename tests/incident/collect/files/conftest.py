@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 import pytest
 
+from meshlab.base.parsing import Limits
 from meshlab.incident.collect.files import EVIDENCE_LIMITS, EvidenceFile, open_evidence
-from meshlab.model.parsing import Limits
 
 
 class FileImportResult(NamedTuple):

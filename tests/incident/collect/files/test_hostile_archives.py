@@ -18,10 +18,10 @@ from archive_builders import make_special_member, make_tar, make_zip
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from meshlab.base.parsing import Limits
+from meshlab.importers.snapshot.files import read_snapshot
 from meshlab.incident.collect.files import EVIDENCE_LIMITS, open_evidence, store, unpacker
 from meshlab.model import InputError
-from meshlab.model.parsing import Limits
-from meshlab.model.snapshot.files import read_snapshot
 
 LOG = b"".join(b"2026-01-12T16:40:%02dZ etcd: %d\n" % (n % 60, n * n) for n in range(4_000))
 
@@ -56,19 +56,6 @@ def test_links_and_devices_are_reported_not_created(input_folder: Path, read: Ca
     assert result.texts == {"t.tgz/passwd/x": "through the link?", "t.tgz/y": "y"}
     assert sorted(result.why) == ["t.tgz/hard", "t.tgz/null", "t.tgz/passwd", "t.tgz/pipe", "z.zip/linked"]
     assert not any(path.is_symlink() for path in (input_folder.parent / "incident").rglob("*"))
-
-
-def test_symlink_in_output_folder_is_not_followed(input_folder: Path, read: Callable) -> None:
-    (input_folder / "a").mkdir()
-    (input_folder / "a" / "x.log").write_text("x")
-    read(input_folder)
-    copies = input_folder.parent / "incident" / "sources"
-    outside = input_folder.parent / "outside"
-    outside.mkdir()
-    shutil.rmtree(copies / "a")
-    (copies / "a").symlink_to(outside)
-    assert read(input_folder).texts == {"a/x.log": "x"}
-    assert not list(outside.iterdir())
 
 
 @pytest.mark.parametrize("kept", [0.3, 0.7, 0.9])

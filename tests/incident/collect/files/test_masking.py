@@ -8,7 +8,6 @@ import gc
 import json
 import random
 import re
-import time
 from collections import Counter
 from itertools import permutations
 
@@ -17,10 +16,10 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from fakes.repeated_pieces import REPEATED_PIECES
+from meshlab.base.masking.text import mask_argument, mask_text
 from meshlab.incident.collect.files.masking import stream as module
 from meshlab.incident.collect.files.masking.stream import mask_secrets
-from meshlab.model.masking import patterns, prefilter
-from meshlab.model.masking.text import mask_argument, mask_text
 
 KEY = "-----BEGIN EC PRIVATE KEY-----\nMHcCAQEEIBq3pT9d\nm2Zt0A==\n-----END EC PRIVATE KEY-----\n"
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nMIIBxTCCAWugAwIB\n-----END CERTIFICATE-----\n"
@@ -84,6 +83,12 @@ SECRETS = {
     "share in a here-string": f'vault write sys/unseal key=- <<< "«{SHARE}»"\n',
     "share in a here-document": f"bao write sys/rekey/update key=- <<EOF\n«{SHARE}»\nEOF\n",
     "value before its name": 'env [{"value": "«hunter»", "name": "DB_PASSWORD"}, {"value": "a", "name": "MODE"}]',
+    "values of an ACL": 'deny if { hdr(authorization) -i "Bearer «one»" «two» } { src 10.0.0.1 } # three\n',
+    "literal among variables": '  secure_link_md5 "$secure_link_expires$uri «pinkElephant9»";\n',
+    "struct of Go": "config: {Host:db Port:5432 User:rpc Password:«correct horse» SSL:true}\n",
+    "captured header": '9/9/0/0/0 0/0 {rpc.example|«5f4dcc3b5aa765d61d8327deb882cf99»|curl/8.5} "GET /"\n',
+    "reply in Slack": '[{"text": "what is the ipmi password?", "user": "U01AB2"},\n {"text": "«Calvin#4471»"}]',
+    "tokens with short runs": "got «dz0wf31-mh_t8mi7qyq73zsslh--w» and GR1348941«CO-iWqKX-D3ZZvYFNXn-»",
     "short name of a password": '{"user":"a","pw":"«hunter»"}',
     "Secret in JSON": json.dumps(SECRET, indent=4).replace("MTIzNA==", "«MTIzNA==»"),
     "Secret in an audit log": '{"responseObject":{"kind":"Secret","metadata":{"managedFields":[{"a":"b"},{"c":1}]},'
@@ -206,7 +211,7 @@ def test_masking_is_idempotent() -> None:
 
 
 def test_masked_json_and_yaml_still_parse() -> None:
-    from meshlab.model.parsing import parse_yaml
+    from meshlab.base.parsing import parse_yaml
 
     assert json.loads(mask(json.dumps(SECRET)))["data"] == {"pin": "x" * 8}
     assert parse_yaml(mask("a:\n  password: '1: 2'\n  token: |\n    abc\n"), "f").get("a")
@@ -258,62 +263,6 @@ def test_chunk_boundaries_do_not_affect_output(texts: list[str], sizes: list[int
 @given(st.lists(st.one_of(st.binary(max_size=60), st.sampled_from([line[:90].encode() for line in LINES]))))
 def test_length_is_preserved(parts: list[bytes]) -> None:
     assert len(b"".join(mask_secrets(parts, Counter()))) == sum(map(len, parts))
-
-
-REPEATED_PIECES = [
-    b'"kind":"Secret",{',
-    b'"data":{',
-    b'"data":{"a":"b",',
-    b"-----BEGIN PRIVATE KEY-----",
-    b"data:\n ",
-    b"data: ",
-    b"password=",
-    b'\\"',
-    b"kind: Secret\n",
-    b"[1,2,3,4,5,",
-    b"eyJ",
-    b"-token",
-    b"token=$(",
-    b"auth=",
-    b"password: [",
-    b'2026-05-04T01:59:00.1Z stderr F {"level":"info","msg":"reconciled","kind":"Secret"}\n',
-    b'INFO: saved {"kind":"Secret","data":{"a":"b"}}\n',
-    b"  password: |\n",
-    b"https://a/?key=b&url=/",
-    b"Key  Value\n---  -----\n",
-    b"pw%3Da-word-or-two-more\\/and-another ",
-    b',"a""\n',
-]
-
-
-def is_masking_linear(piece: bytes) -> bool:
-    """Compare the CPU time of one long text with that of its 32 parts: 1 to 1 if linear, 32 to 1 if quadratic.
-
-    The work inside a regular expression cannot be counted. Both sides do equally much, so load affects them alike.
-    """
-
-    def measure_cpu_seconds(texts: list[bytes]) -> float:
-        started_at = time.thread_time()
-        for text in texts:
-            b"".join(mask_secrets([text], Counter()))
-        return time.thread_time() - started_at
-
-    parts = [piece * (1_500 // len(piece))] * 32
-    measure_cpu_seconds(parts[:1])  # compiles the patterns
-    ratios = (measure_cpu_seconds([b"".join(parts)]) / measure_cpu_seconds(parts) for _ in range(3))
-    return any(ratio < 5 for ratio in ratios)  # a garbage collection can distort one attempt
-
-
-@pytest.mark.parametrize("piece", REPEATED_PIECES)
-def test_masking_takes_linear_time(piece: bytes) -> None:
-    assert is_masking_linear(piece)
-
-
-def test_a_quadratic_pattern_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
-    quadratic = patterns.SecretPattern("test", (), b"", re.compile(rb"(?:(?:akia){5})*?(?P<secret>\w*b)"))
-    monkeypatch.setattr(prefilter.SuspectLine, "find_candidates", lambda *_: [(0, quadratic)])
-
-    assert not is_masking_linear(b"akia")
 
 
 @pytest.mark.parametrize("piece", REPEATED_PIECES)

@@ -9,15 +9,14 @@ import json
 import lzma
 import os
 import tracemalloc
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import pyarrow
 import pytest
 from archive_builders import make_tar, make_zip
 
-from meshlab.incident.collect.files import open_evidence, opening
-from meshlab.model import InputError
+from meshlab.incident.collect.files import open_evidence
 
 LINE = b'{"level":"warn","ts":"2026-03-04T10:26:22.623307Z","msg":"slow fdatasync","took":"2.1s"}\n'
 
@@ -102,23 +101,26 @@ def test_standard_input_is_read(read: Callable) -> None:
         os.close(read_fd)
 
 
-@pytest.mark.parametrize(
-    "data",
-    [
-        "Zürich → Genève\r\n".encode("utf-16"),
-        "Zürich → Genève\r\n".encode("utf-16-le"),
-        "Zürich → Genève\r\n".encode("utf-16-be"),
-        "Zürich → Genève\r\n".encode(),
-    ],
-)
-def test_text_is_converted_to_utf8(data: bytes, input_folder: Path, read: Callable) -> None:
-    (input_folder / "pasted.txt").write_bytes(data)
-    assert read(input_folder).sources[0].path.read_bytes().decode() == "Zürich → Genève\r\n"
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+def test_wide_text_is_skipped_with_advice(encoding: str, input_folder: Path, read: Callable) -> None:
+    (input_folder / "pasted.txt").write_text("Zürich → Genève\r\n", encoding=encoding)
+    result = read(input_folder)
+    assert result.texts == {}
+    assert "save the file as UTF-8" in result.why["pasted.txt"]
 
 
-def test_mixed_latin1_and_utf8_is_decoded(input_folder: Path, read: Callable) -> None:
+def test_log_keeps_its_lines_around_invalid_bytes(input_folder: Path, read: Callable) -> None:
     (input_folder / "mixed.log").write_bytes("Zürich\n".encode("latin-1") + "Genève\n".encode())
-    assert read(input_folder).texts == {"mixed.log": "Zürich\nGenève\n"}
+    result = read(input_folder)
+    assert result.texts == {"mixed.log": "Z\ufffdrich\nGenève\n"}
+    assert result.why["mixed.log"].endswith("1 invalid byte; save the file as UTF-8")
+
+
+def test_character_across_two_chunks_is_intact(input_folder: Path, read: Callable) -> None:
+    text = "→ \ufffd\n" * 200_000
+    (input_folder / "long.log").write_bytes(b"." + text.encode())
+    result = read(input_folder)
+    assert (result.texts, result.why) == ({"long.log": "." + text}, {})
 
 
 def test_journal_export_keeps_binary_lengths(input_folder: Path, read: Callable) -> None:
@@ -226,83 +228,6 @@ def test_incident_folder_is_read_when_passed_directly(input_folder: Path, read: 
     assert list(read(input_folder).texts) == ["samples.jsonl", "logs/etcd-master-1.log"]
 
 
-def test_output_folder_can_be_inside_input(input_folder: Path) -> None:
-    (input_folder / "etcd.log").write_bytes(LINE)
-    for _ in range(2):
-        result = open_evidence([input_folder], input_folder / "incident")
-        assert [source.name for source in result] == ["etcd.log"]
-        assert not result.not_read
-
-
-def test_unrelated_output_folder_is_refused(input_folder: Path) -> None:
-    (input_folder / "etcd.log").write_bytes(LINE)
-    unrelated = input_folder.parent / "theirs"
-    (unrelated / "sources").mkdir(parents=True)
-    (unrelated / "sources" / "thesis.txt").write_text("dear")
-    with pytest.raises(InputError, match="contains files that meshlab did not write"):
-        open_evidence([input_folder], unrelated)
-    (unrelated / "incident.json").write_text('{"format": "meshlab-incident-1"}')
-    with pytest.raises(InputError, match="contains files that meshlab did not write"):
-        open_evidence([input_folder], unrelated)
-    assert (unrelated / "sources" / "thesis.txt").read_text() == "dear"
-    assert not (unrelated / "sources.json").exists()
-
-
-def test_input_inside_output_folder_is_refused(input_folder: Path) -> None:
-    (input_folder / "etcd.log").write_bytes(LINE)
-    folder = input_folder.parent / "incident"
-    list(open_evidence([input_folder], folder))
-    with pytest.raises(InputError, match="inside the output folder"):
-        open_evidence([folder / "sources"], folder)
-    assert (folder / "sources" / "etcd.log").exists()
-
-
-def test_interrupted_import_is_flagged_and_can_be_rerun(input_folder: Path, read: Callable) -> None:
-    for name in ("a.log", "b.log", "c.log"):
-        (input_folder / name).write_text(name)
-    folder = input_folder.parent / "incident"
-    stopped = iter(open_evidence([input_folder], folder))
-    next(stopped)
-    del stopped
-    assert json.loads((folder / "sources.json").read_text())["unfinished"]
-    assert list(read(input_folder).texts) == ["a.log", "b.log", "c.log"]
-    assert "unfinished" not in json.loads((folder / "sources.json").read_text())
-
-
-def test_interrupt_leaves_no_partial_file(
-    input_folder: Path, read: Callable, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    (input_folder / "a.log").write_text("a")
-    (input_folder / "b.log").write_text("b")
-
-    def interrupt_masking(parts: Iterable[bytes], counts: object) -> Iterator[bytes]:
-        yield b"half"
-        raise KeyboardInterrupt
-
-    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
-        patch.setattr(opening, "mask_secrets", interrupt_masking)
-        read(input_folder)
-    assert [path.name for path in (input_folder.parent / "incident").iterdir()] == ["sources.json"]
-    assert read(input_folder).texts == {"a.log": "a", "b.log": "b"}
-
-
-def test_second_import_removes_stale_copies(input_folder: Path, read: Callable) -> None:
-    (input_folder / "old").mkdir()
-    (input_folder / "old" / "a.log").write_text("a")
-    (input_folder / "b").write_text("was a file")
-    read(input_folder)
-    (input_folder / "old" / "a.log").unlink()
-    (input_folder / "old").rmdir()
-    (input_folder / "b").unlink()
-    (input_folder / "b").mkdir()
-    (input_folder / "b" / "c.log").write_text("is a folder")
-    notes = input_folder.parent / "incident" / "notes.md"
-    notes.write_text("mine")
-    assert read(input_folder).texts == {"b/c.log": "is a folder"}
-    copies = {path.relative_to(notes.parent).as_posix() for path in notes.parent.rglob("*")}
-    assert copies == {"notes.md", "sources.json", "sources", "sources/b", "sources/b/c.log"}
-
-
 def test_index_lists_masked_secrets_and_skipped_files(input_folder: Path, read: Callable) -> None:
     (input_folder / "talosconfig").write_text("token: 7q8vsj.8pmz5v3sf5ge1yaq\n")
     (input_folder / "photo").write_bytes(b"\x89PNG\r\n\x1a\n")
@@ -321,6 +246,7 @@ def test_long_line_uses_bounded_memory(input_folder: Path) -> None:
     try:
         [source] = open_evidence([input_folder], input_folder.parent / "incident")
         assert source.size == 96 << 20
-        assert tracemalloc.get_traced_memory()[1] < 48 << 20
+        # The masking's windows take about 48 MiB for a line of any length. One copy of this line would take 96.
+        assert tracemalloc.get_traced_memory()[1] < 72 << 20
     finally:
         tracemalloc.stop()

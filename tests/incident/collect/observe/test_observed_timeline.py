@@ -18,7 +18,7 @@ from fakes.probe_samples import (
 from meshlab.incident.collect.observe.samples import ProbeSample
 from meshlab.incident.collect.observe.timeline_builder import find_initial_leaders, samples_to_timeline
 from meshlab.model import Interval, State, Topology
-from meshlab.parameters.calibration.timeline_file import parse_history
+from meshlab.simulate.parameters.calibration.timeline_file import parse_history
 
 
 def list_states(timeline, component):

@@ -25,10 +25,11 @@ from meshlab.incident.collect.observe.samples import read_samples
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.current_state import infer_state_from_samples
 from meshlab.incident.rank.combined import explain_incident
-from meshlab.incident.record import SAMPLES_FILE, build_incident_from_samples
+from meshlab.incident.record import SAMPLES_FILE
 from meshlab.incident.report.episode.recorded_actions import BYPASS_OMNI, recommend_actions
 from meshlab.incident.report.formatting import answer_line, describe_unprobed_time
 from meshlab.model import State, Topology
+from support.sample_incidents import build_incident_from_samples
 
 pytestmark = pytest.mark.usefixtures("shared_simulations")
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from meshlab.importers.snapshot import Health, system_record
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.model.snapshot import Health, system_record
 
 MEMBER = {"id": "a1", "listed": True, "peer_urls": ["https://10.20.1.11:2380"]}
 RECORDS = [

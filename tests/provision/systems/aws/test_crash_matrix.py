@@ -8,14 +8,12 @@ from __future__ import annotations
 
 import os
 import random
-import sys
 from collections import Counter
 from pathlib import Path
 from zlib import crc32
 
 import pytest
 
-from fakes import fake_operations
 from meshlab.emulate.network.api_faults import ApiFaultInjector
 from meshlab.live.target import Target
 from meshlab.model import Topology
@@ -29,10 +27,10 @@ from support.clock import until
 from support.provision.aws_account import EmulatedAccount, account, build_aws_steps
 from support.provision.aws_crash_checks import EXPECTED_RESOURCE_COUNTS, count_resources, retrying_account
 from support.provision.aws_designs import with_kms_and_egress, with_scaling_groups
+from support.provision.crash_points import get_fake_runner
 
 __all__ = ["account", "retrying_account"]
 
-RUNNER = (sys.executable, str(Path(fake_operations.__file__).parents[1] / "fake_runner.py"))
 BOUNDARIES = ("before-intent", "after-intent", "after-effect", "before-result", "after-result")
 
 
@@ -57,10 +55,10 @@ def run_to_completion(account: EmulatedAccount, cluster: Topology, plan: Plan) -
     """Run a plan in a runner process, starting another one if it is killed."""
     with Journal(account.workspace.journal) as journal:
         approval = approve(plan, format_approval_phrase(plan), journal)
-    attached = start_or_attach(plan, cluster, account.target, approval, runner=RUNNER)
+    attached = start_or_attach(plan, cluster, account.target, approval, runner=get_fake_runner())
     outcome = attached.wait()
     if attached.outcome is Outcome.RUNNING:  # the runner is killed only once
-        attached = start_or_attach(plan, cluster, account.target, runner=RUNNER)
+        attached = start_or_attach(plan, cluster, account.target, runner=get_fake_runner())
         outcome = attached.wait()
     assert outcome is Outcome.DONE, attached.text
     return outcome

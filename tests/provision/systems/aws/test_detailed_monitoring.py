@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 import meshlab
+from meshlab.capacity.cost import monthly_cost
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.planning.cost import monthly_cost
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.aws.steps import build_plan_policy

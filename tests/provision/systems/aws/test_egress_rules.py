@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from pathlib import Path
 
@@ -13,10 +14,11 @@ from meshlab.live.aws.objects import GroupRule
 from meshlab.live.target import Target
 from meshlab.model import Firewall, Topology
 from meshlab.model.spec import dump, parse
-from meshlab.provision.export.files import TERRAFORM_FILE, export_files
+from meshlab.provision.export.files import TERRAFORM_FILE
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.omni.exporting import OMNI_TEMPLATE_FILE
+from support.exports import export_files
 from support.provision.aws_account import EmulatedAccount, account, build_aws_steps
 from support.provision.aws_egress import REQUIRED_EGRESS, with_egress_rules
 
@@ -72,5 +74,7 @@ def test_rules_round_trip_through_spec_and_terraform(cluster: Topology, tmp_path
     for name in (OMNI_TEMPLATE_FILE, TERRAFORM_FILE):
         (tmp_path / name).write_text(files[name])
     imported = import_design(tmp_path / OMNI_TEMPLATE_FILE, tmp_path / TERRAFORM_FILE).topology
-    assert export_files(imported, Target.live(), "omni")[TERRAFORM_FILE] == files[TERRAFORM_FILE]
+    again = export_files(imported, Target.live(), "omni")
+    # An import has no zone IDs, so its export lacks the data sources that check them.
+    assert json.loads(again[TERRAFORM_FILE])["resource"] == json.loads(files[TERRAFORM_FILE])["resource"]
     assert "egress_rule" in files[TERRAFORM_FILE] and "everywhere" not in files[TERRAFORM_FILE]

@@ -41,6 +41,7 @@ REPAIR_ACTIONS = {right for kind in OPERATIONS.values() for right in kind.repair
 CONDITIONAL_READS = {
     *("ec2:DescribeInstanceAttribute", "ec2:DescribeLaunchTemplateVersions", "ec2:DescribeVolumes"),
     *("route53:GetHostedZone", "route53:ListResourceRecordSets", "kms:ListAliases", "kms:ListResourceTags"),
+    "iam:GetRolePolicy",  # compares a role that exists
     "ec2:GetConsoleOutput",  # used to configure a machine, which these AWS-only plans do not do
 }
 """Read actions that a single uninterrupted run may not call."""

@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 import meshlab
+from meshlab.capacity.cost import monthly_cost
+from meshlab.capacity.cost.price_notes import list_bill_notes
 from meshlab.live.target import Target
 from meshlab.model import Disk, Topology
 from meshlab.model.spec import data_file
-from meshlab.planning.cost import monthly_cost
-from meshlab.planning.cost.price_notes import list_bill_notes
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.aws.quotes import quote_public_address
 from meshlab.provision.systems.outcome import StepFailed

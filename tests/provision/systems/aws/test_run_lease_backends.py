@@ -265,7 +265,7 @@ def test_run_fails_while_lease_is_taken(
     fake_cloud: FakeCloud,
     cluster: Topology,
     target: Target,
-    fake_runner: tuple[str, str],
+    fake_runner: tuple[str, ...],
     tmp_path: Path,
 ) -> None:
     plan = make_small_plan(fake_cloud.path)

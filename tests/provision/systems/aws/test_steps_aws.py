@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
@@ -519,6 +520,31 @@ def test_role_is_deleted_when_its_policy_is_missing(account: EmulatedAccount, cl
 
     with account.connections() as connections:
         assert not keys.role_exists(connections.aws, "hybrid-vault")
+
+
+def test_only_the_machines_of_vault_can_use_its_key(instant: EmulatedAccount, cluster: Topology) -> None:
+    """The second plan starts from a role that allows every instance, as in a cluster of an earlier release."""
+
+    def list_allowed(machines: tuple[str, ...], serial: int) -> Iterator[str]:
+        vault = replace(
+            cluster.workload("vault-server"), seal="awskms", machines=machines, replicas=len(machines)
+        )
+        assert instant.execute(instant.plan(cluster.with_component(vault), serial=serial)) is Outcome.DONE
+        for instance in instant.find_resources("instance"):
+            credentials = instant.cloud.roles.get_credentials(instance.id)
+            with closing(
+                AwsSession("us-east-1", endpoint_url=instant.cloud.endpoint, credentials=credentials)
+            ) as pod:
+                try:
+                    pod.call("kms", "encrypt", KeyId="alias/hybrid-vault", Plaintext=b"root")
+                except AwsError as error:
+                    assert error.kind is ErrorKind.DENIED
+                else:
+                    yield instance.tags[PART_TAG]
+
+    everywhere = ("master-1", "master-2", "master-3")
+    for serial, machines in enumerate([everywhere, ("master-2",), everywhere]):
+        assert tuple(sorted(list_allowed(machines, serial))) == machines
 
 
 def test_kms_seal_gets_key_and_scoped_role(account: EmulatedAccount, cluster: Topology) -> None:

@@ -14,9 +14,9 @@ import pytest
 
 from fakes.omni_site import OmniSite, start_omni_site
 from fakes.talos_site import call
-from meshlab import cli
 from meshlab.api.provisioning.options import build_request
 from meshlab.api.provisioning.runs import Run
+from meshlab.commands import cli
 from meshlab.commands.output import print_error
 from meshlab.live import private_file
 from meshlab.live.omni.accounts import KEY_FILE

@@ -16,10 +16,11 @@ from meshlab.importers import import_design
 from meshlab.live.target import Target
 from meshlab.model import Disk, Firewall, FirewallRule, Topology
 from meshlab.provision.bringup import plan_adoption
-from meshlab.provision.export.files import TERRAFORM_FILE, export_files
+from meshlab.provision.export.files import TERRAFORM_FILE
 from meshlab.provision.plan.builder import Mode
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.omni.exporting import OMNI_TEMPLATE_FILE
+from support.exports import export_files
 from support.opentofu import Tofu, needs_provider, needs_tofu
 from support.provision.aws_account import EmulatedAccount, account, build_aws_steps, instant
 from support.provision.aws_designs import with_scaling_groups
@@ -260,6 +261,17 @@ def test_terraform_plan_and_state_round_trip(
         imported = import_design(tmp_path / OMNI_TEMPLATE_FILE, tofu.folder / file).topology
         assert summarize_aws_steps(imported) == summarize_aws_steps(cluster), file
         assert "canary" not in repr(imported)
+
+
+def test_terraform_stops_at_another_zone_id(
+    account: EmulatedAccount, cluster: Topology, tmp_path: Path
+) -> None:
+    tofu = Tofu(tmp_path / "terraform", account.cloud)
+    write_export(
+        tofu.folder, cluster.with_component(replace(cluster["us-east-1a"], zone_id="use1-az4")), "direct"
+    )
+    result = tofu.run("plan")
+    assert result.returncode == 1 and "us-east-1a does not have zone ID use1-az4" in result.stderr
 
 
 def test_apply_fills_exported_groups_and_terraform_sees_no_drift(instant, cluster, tmp_path):

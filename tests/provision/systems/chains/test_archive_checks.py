@@ -50,7 +50,7 @@ def server(monkeypatch):
 
 
 def with_archive(server, name="FullNode.tgz", cluster=REFERENCE, **fields):
-    url = f"{server.url.replace('//', '//operator:hunter2@')}/{name}?token=signed$$"
+    url = f"{server.url}/{name}"
     return cluster.update("tron", initial_data={"url": url, "checksum": format_checksum(ARCHIVE)}, **fields)
 
 
@@ -67,7 +67,7 @@ def get_median_h(plan, step):
 def test_size_and_date_are_read_with_the_login_of_the_download(server, supports_range, states_size):
     server.supports_range, server.states_size = supports_range, states_size
     server.headers["Last-Modified"] = "Sun, 01 Nov 2026 08:00:00 GMT"
-    remote = inspect_archive(with_archive(server)["tron"].initial_data.url)
+    remote = inspect_archive(f"{server.url.replace('//', '//operator:hunter2@')}/FullNode.tgz?token=signed$$")
     assert remote == RemoteArchive(len(ARCHIVE) if states_size else None, date(2026, 11, 1), "FullNode.tgz")
     [(_, headers)] = server.checks
     assert headers["Authorization"] == f"Basic {base64.b64encode(b'operator:hunter2').decode()}"
@@ -251,7 +251,7 @@ def test_an_archive_that_expires_after_planning_stops_the_run(server, start_resy
     server.check_fault = None
     run.perform(step)
     assert run.writes == [step]
-    assert {path for path, _ in server.checks} == {"/archive/FullNode.tgz?token=signed$$"}
+    assert {path for path, _ in server.checks} == {"/archive/FullNode.tgz"}
 
 
 def test_the_advised_words_waive_only_a_check_that_cannot_run(server, start_resync):

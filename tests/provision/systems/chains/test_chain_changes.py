@@ -31,7 +31,9 @@ def hardened():
 
 
 def place(cluster, *numbers):
-    return cluster.update("tron", machines=[f"worker-{number}" for number in numbers], replicas=len(numbers))
+    return cluster.update(
+        "tron", replica_names={}, machines=[f"worker-{number}" for number in numbers], replicas=len(numbers)
+    )
 
 
 def plan_change(before, after, **state):

@@ -19,6 +19,7 @@ from meshlab.live.kubernetes import KubernetesError
 from meshlab.provision.maintenance.rotation.jwt import add_restarts
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.systems.chains import archives
+from meshlab.provision.systems.chains.pods import is_serving
 from meshlab.provision.systems.chains.running import DeployedChains
 from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION
 from meshlab.provision.systems.outcome import Found, StepFailed
@@ -85,6 +86,27 @@ def test_a_healthy_service_lets_each_step_act(api, start):
 def test_a_healthy_service_lets_a_replica_restart(api, start):
     start(UPGRADE).perform(RESTART)
     assert api.writes == [("apply", "StatefulSet", "ethereum-0")]
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_a_pod_without_a_stop_delay_is_unready_before_it_is_deleted(api, start, monkeypatch, is_restored):
+    def merge(reference, patch, subresource):
+        FakeChainApi.merge(api, reference, patch, subresource)
+        if is_restored and len(api.writes) == 1:  # The kubelet has rewritten the status.
+            api.set_ready("Pod", POD, "True")
+
+    def delete(*arguments):
+        assert not is_serving(api.find("", "Pod", POD))
+        FakeChainApi.delete(api, *arguments)
+
+    for container in api.find("", "Pod", POD)["spec"]["containers"]:
+        del container["lifecycle"]
+    api.has_controllers = False
+    monkeypatch.setattr(api, "merge", merge)
+    monkeypatch.setattr(api, "delete", delete)
+    start(UPGRADE).perform(RESTART)
+    marks = [("merge", "Pod", POD)] * (2 if is_restored else 1)
+    assert api.writes == [*marks, ("delete", "Pod", POD), ("apply", "StatefulSet", "ethereum-0")]
 
 
 def test_a_restart_waits_for_an_unready_spare(api, start):

@@ -13,6 +13,7 @@ import meshlab
 from fakes.chain_objects import deploy, list_objects, own, plan_chains
 from meshlab.emulate.kubernetes.node.policies import PolicyEndpoint, is_connection_allowed
 from meshlab.model import FirewallRule, InputError
+from meshlab.model.firewall.rules import list_exposure_rules
 from meshlab.model.firewall.talos import read_allowed_traffic
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import WORKLOAD_LABEL
@@ -169,9 +170,27 @@ def test_the_policy_admits_the_sources_pods_and_api_servers(hardened, cni):
             port for port in (*apis, 8551, 30303) if is_connection_allowed(policies, "Ingress", *ends, port)
         }
 
-    assert list_allowed(CLIENT) == list_allowed("10.244.1.5", {"metadata": {}}) == {*apis, 30303}
+    assert list_allowed("10.244.1.5", {"metadata": {}}) == {*apis, 30303}
+    assert list_allowed(CLIENT) == {8545, 8546, 30303}
     assert 8545 in list_allowed(topology.machine("master-1").address) & list_allowed("10.244.0.0")
-    assert list_allowed(STRANGER) == ({30303} if cni == "flannel" else {30303, 8545})
+    assert list_allowed(STRANGER) == {30303}
+
+
+@pytest.mark.parametrize("expose", [NODE_PORT, LOAD_BALANCER], ids=lambda expose: expose["type"])
+@pytest.mark.parametrize("on_request", [False, True])
+def test_the_beacon_api_is_exposed_only_on_request(hardened, expose, on_request):
+    topology = hardened.update("ethereum", expose=expose | {"beacon-api": on_request}).topology
+    services = index(list_objects(topology), "Service")
+    ports = services["ethereum-external"]["spec"]["ports"]
+    assert [port["port"] for port in ports] == [8545, 8546, 5052][: 2 + on_request]
+    rules = list_exposure_rules(topology, [topology["ethereum"]])
+    assert [rule.ports[0] for rule in rules] == [port.get("nodePort", port["port"]) for port in ports]
+    assert 5052 in [port["port"] for port in services["ethereum"]["spec"]["ports"]]
+
+
+def test_only_ethereum_has_a_beacon_api(hardened):
+    with pytest.raises(CannotPlan, match="no Beacon API"):
+        plan_chains(hardened.update("tron", expose=NODE_PORT | {"beacon-api": True}).topology)
 
 
 def test_a_load_balancer_has_source_ranges_and_no_node_ports(hardened):
@@ -235,12 +254,37 @@ def test_a_service_leaves_out_departing_replicas_of_another_network(hardened, na
     old, new = as_release_0_4(list_objects(hardened.topology)), list_objects(after)
     if name == "ethereum":
         old = list_objects(hardened.topology)
-    service = index(list_applied(plan_chains(after, own(old))), "Service")["ethereum"]
+    services = index(list_applied(plan_chains(after, own(old))), "Service")
+    # Mainnet's callers reach the test network only if the spec gives it their name.
+    assert ("ethereum" in services) == (name == "ethereum")
+    service = services[name]
     assert not select(service, old) and select(service, new) == {f"{name}-0"}
-    settled = index(list_applied(plan_chains(after, own([*new, service]))), "Service")["ethereum"]
+    pods = [item for item in new if item["kind"] != "Service"]
+    settled = index(list_applied(plan_chains(after, own([*pods, service]))), "Service")[name]
     assert [edit.path for edit in diff_manifest(settled, service)] == (
         [f"spec.selector.{NETWORK_LABEL}"] if name == "ethereum" else []
     )
+
+
+def test_mainnet_does_not_take_the_name_of_a_removed_test_network(hardened):
+    with_both = add_second(hardened)
+    with_both = with_both.with_component(replace(with_both["ethereum"], chain_network="sepolia"))
+    after = with_both.without("ethereum")
+    running = list_objects(with_both)
+    settled = [item for item in running if not item["metadata"]["name"].startswith("ethereum")]
+    for objects in (running, settled):
+        services = index(list_applied(plan_chains(after, own(objects))), "Service")
+        assert services.keys() == {"second", "solana", "tron"}
+
+
+def test_a_deleted_main_name_is_created_again_beside_its_alias(hardened):
+    after = add_second(hardened).without("ethereum")
+    objects = list_objects(after)
+    own_name = {**index(objects, "Service")["ethereum"]}
+    own_name["metadata"] = {**own_name["metadata"], "name": "second"}
+    alias = index(list_applied(plan_chains(after, own([*objects, own_name]))), "Service")["second"]
+    others = [item for item in objects if (item["kind"], item["metadata"]["name"]) != ("Service", "ethereum")]
+    assert "ethereum" in index(list_applied(plan_chains(after, own([*others, alias]))), "Service")
 
 
 def test_node_ports_do_not_move(hardened):
@@ -254,7 +298,7 @@ def test_node_ports_do_not_move(hardened):
     }
     assert ports == {
         "solana": {8899: 30010, 8900: 30011},
-        "ethereum": {8545: 30020, 5052: 30022},
+        "ethereum": {8545: 30020},
         "tron": {8090: 30030, 50051: 30031, 8091: 30032},
     }
 

@@ -10,9 +10,10 @@ from meshlab.model.platform.chain_data import read_client_storage
 from meshlab.model.profiles import CHAINS
 from meshlab.provision.modelled.change import predict_change
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.systems.chains.running import EARLIER_LIMITS_ANNOTATION
 
 ARCHIVE = {"mode": "archive"}
-RETH = {"image": "ghcr.io/paradigmxyz/reth:v2.5.1"}
+RETH = {"image": "ghcr.io/paradigmxyz/reth:v2.12.1"}
 LODESTAR = {"consensus_client": "lodestar", "consensus_image": "chainsafe/lodestar:v1.51.0"}
 ANCIENT_VOLUME = {"extra_volumes": [{"name": "ancient", "size": "1GiB"}]}
 ON_ANCIENT_VOLUME = ANCIENT_VOLUME | {"args": {"--datadir.ancient": "/volumes/ancient"}}
@@ -242,6 +243,32 @@ def test_a_higher_limit_does_not_make_a_pruned_node_a_copy(build):
     before = split(ONLY["solana"], "solana", args={"--limit-ledger-size": "50000000"})
     after = before.update("other", args={}).remove("solana")
     assert any(name.endswith(":last-copy") for name in list_consent(before, after))
+
+
+def test_a_raised_limit_makes_no_copy_until_a_resync():
+    before = split(ONLY["tron"], "tron", args={"--history-balance-lookup": True})
+    after = before.update("tron", args={"--history-balance-lookup": True})
+    [machine], [complete_machine] = after["tron"].machines, after["other"].machines
+    applied = {
+        step.settings["manifest"]["metadata"]["name"]: step.settings["manifest"]["spec"]["template"]
+        for step in plan_chains(after.topology, deploy(before.topology))
+        if step.natural_key.startswith("StatefulSet") and "manifest" in step.settings
+    }
+    objects = list_objects(after.topology)
+    for item in (item for item in objects if item["kind"] == "StatefulSet"):
+        item["spec"]["template"] = applied[item["metadata"]["name"]]
+    running = own(objects)
+
+    assert any(
+        name.endswith(":last-copy") for name in plan_resync(after, running, complete_machine).last_copies
+    )
+    resync = plan_resync(after, running, machine)
+    assert not any(name.endswith(":last-copy") for name in resync.last_copies)
+    name = running.find("tron", machine).name
+    restarted = resync[f"kubernetes/{name}-statefulset"].settings["manifest"]["spec"]["template"]
+    assert EARLIER_LIMITS_ANNOTATION not in restarted["metadata"]["annotations"]
+    again = plan_chains(after.topology, running)[f"kubernetes/{name}-statefulset"].settings["manifest"]
+    assert again["spec"]["template"] == applied[name]
 
 
 def test_the_arguments_of_a_running_replica_count_before_its_annotation(build):

@@ -19,6 +19,7 @@ from meshlab.live.clients import Clients
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import Topology
+from meshlab.model.components.services import Backups
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.manifests import probe
 from meshlab.provision.ownership import find_unowned
@@ -66,7 +67,9 @@ def get_step_manifest(step: Step) -> dict[str, Any]:
     )
 
 
-def test_foreign_objects_are_refused(context: OperationContext, plan: Plan) -> None:
+def test_foreign_objects_are_refused(context: OperationContext, cluster: Topology, target: Target) -> None:
+    cluster = replace(cluster, backups=Backups("s3://backups/hybrid", "us-east-1", "http://127.0.0.1:9"))
+    plan = plan_bringup(cluster, target, compare_live=False)
     steps = [step for step in plan if step.operation in find_name_based_operations("kubernetes")]
     steps.append(replace(steps[0], id="kubernetes/writes", operation="kubernetes.writes"))
     steps.append(replace(plan["kubernetes/vault-namespace"], operation="kubernetes.empty-namespace"))

@@ -28,6 +28,7 @@ from meshlab.live.omni.client import OmniClient
 from meshlab.live.omni.roles import check_role
 from meshlab.live.omni.talos_proxy import connect_through_omni
 from meshlab.live.secret import Secret
+from meshlab.live.talos.config_schema.minors import get_nearest_minor
 from meshlab.model import LiveError, Orchestrator
 from meshlab.provision.bringup import destroy
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
@@ -36,7 +37,7 @@ from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.state.approval import NotApproved
 from meshlab.provision.state.ownership import OWNER_ANNOTATION
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.systems.omni.calls import connect_to_omni
+from meshlab.provision.systems.omni.calls import connect_to_omni, read_layout_version
 from meshlab.provision.systems.omni.clusters import SyncOmniCluster
 from meshlab.provision.systems.omni.ownership import add_owner_annotation
 from meshlab.provision.systems.omni.rendering import render_template
@@ -181,6 +182,25 @@ def test_boot_time_kernel_arguments_block_installation(site: BareMetalSite) -> N
     assert not worker.siderolink_address
 
 
+def test_boot_time_kernel_arguments_suffice_from_omni_1_13(site: BareMetalSite) -> None:
+    site.omni.set_version("v1.13.0")
+    site.boot("master-1")
+    worker = site.boot("worker-1", typed=True)
+    assert run_checks(site)["omni.image/worker-1"] == "pass"
+    assert site.run(site.plan(*FINAL_STEPS)) is Outcome.DONE, site.text
+    assert worker.disk.installed and worker.siderolink_address
+
+
+def test_patches_follow_a_config_contract_that_a_user_has_set(site: BareMetalSite) -> None:
+    for contract, layout in (("", "v1.13.9"), ("v1.14", "v1.14")):
+        status = types.CLUSTER_STATUS.spec_class(
+            initial_talos_version="v1.13.9", config_version_contract=contract
+        )
+        site.omni.store.put(types.CLUSTER_STATUS, "other", status)
+        assert read_layout_version(site.client, "other") == layout
+    assert get_nearest_minor(layout).generates_kubernetes_documents
+
+
 @pytest.mark.parametrize("site", ["class"], indirect=True)
 @pytest.mark.parametrize("hazard", ["stored plan", "foreign patch", "foreign machine in the class"])
 def test_uninspected_disk_is_never_wiped(site: BareMetalSite, hazard: str) -> None:
@@ -233,7 +253,16 @@ def test_rejected_machine_can_be_swapped_mid_run(site: BareMetalSite) -> None:
     assert new.disk.installed and not old.disk.installed
 
 
+def test_an_operator_creates_the_join_token_from_omni_1_14(site: BareMetalSite) -> None:
+    site.omni.set_version("v1.14.0")
+    site.set_role("Operator")
+    assert run_checks(site)["omni.role"] == "pass"
+    assert site.run(site.plan("omni/account", "omni/join-token")) is Outcome.DONE, site.text
+    assert len(list_valid_token_ids(site.client, "lab")) == 1
+
+
 def test_an_operator_is_refused_by_the_account_check(site: BareMetalSite) -> None:
+    site.omni.set_version("v1.13.3")
     site.set_role("Operator")
     assert site.run(site.plan("omni/account")) is Outcome.FAILED and "Admin" in site.text
     assert run_checks(site)["omni.role"] == "fail"
@@ -317,10 +346,10 @@ def test_the_advised_account_command_suits_the_release(
     site: BareMetalSite, version: str, has_old_option: bool
 ) -> None:
     site.omni.set_version(version)
-    site.omni.accounts.roles.update(dict.fromkeys(site.omni.accounts.roles, "Operator"))
+    site.set_role("None")
     with open_context(site.target, "lab") as context, connect_to_omni(context, "checking") as omni:
-        fix = check_role(omni, "Admin").fix
-    assert "--role Admin" in fix
+        fix = check_role(omni).fix
+    assert "--role Operator" in fix
     assert ("--use-user-role=false" in fix) == has_old_option
 
 

@@ -28,6 +28,8 @@ from meshlab.provision.plan.settings import read_settings
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.checks import refuse_unavailable_releases
+from meshlab.provision.systems.omni.clusters import OmniClusterReady
+from meshlab.provision.systems.omni.locks import OmniLocks, read_locks
 from meshlab.provision.systems.omni.ownership import find_template_resources
 from meshlab.provision.systems.omni.rendering import ClusterTemplate
 from meshlab.provision.systems.omni.upgrading import UpgradeTracker
@@ -61,6 +63,46 @@ def plan_upgrade_steps(site: OmniSite, cluster: Topology, target: Target, softwa
     machines = {item.name: item.hardware.address for item in (site.master, site.worker)}
     request_step, wait_step = (plan[f"omni/{software}-{part}"] for part in ("version", "upgraded"))
     return request_step, replace(wait_step, settings={**wait_step.settings, "machines": machines})
+
+
+def test_a_worker_is_upgraded_only_in_its_turn(tmp_path: Path, target: Target, cluster: Topology) -> None:
+    async def scenario() -> None:
+        async with start_omni_site(tmp_path, SUBNET) as site:
+            await site.bring_up()
+            newer = replace(cluster, versions=replace(cluster.versions, talos=NEWER["talos"]))
+            plan = plan_upgrade(newer, replace(target, mode="omni"), "talos", compare_live=False)
+            address = site.worker.hardware.address
+
+            def load(step: str, **settings: Any) -> Any:
+                return create_operation(replace(plan[step], settings=plan[step].settings | settings))
+
+            request = load("omni/talos-version", locked_addresses=[address])
+            wait = load("omni/talos-upgraded", machines={"master-1": site.master.hardware.address})
+            turn = load("omni/upgrade-worker-3", machines={"worker-1": address})
+            for operation in (request, wait):
+                await call(run_in_context, site, target, operation.perform)
+            await until(
+                lambda: "locked" in site.omni.store.spec(types.TALOS_UPGRADE_STATUS, "reference").step,
+                "Omni waits for the lock",
+            )
+            assert (site.master.talos_version, site.worker.talos_version) == (NEWER["talos"], "v1.13.9")
+            locks = await call(run_in_context, site, target, read_locks)
+            assert locks.awaiting_upgrade == {site.worker.hardware.uuid}
+            ready = OmniClusterReady(joined_by={"worker-1": "joined"})
+            ready.step = plan["omni/account"]
+            results = {"joined": {"uuid": site.worker.hardware.uuid}}
+            result = await call(
+                run_in_context,
+                site,
+                target,
+                lambda context: ready.perform(context.with_changes(results=results)),
+            )
+            assert "worker-1 locked" in result["said"]
+            await call(run_in_context, site, target, turn.perform)
+            assert site.worker.talos_version == NEWER["talos"]
+            assert await call(run_in_context, site, target, read_locks) == OmniLocks()
+
+    asyncio.run(scenario())
 
 
 def test_upgrade_is_serial_and_waits_for_blocked_drain(

@@ -15,7 +15,7 @@ from typer.testing import CliRunner
 from fakes.omni_site import list_valid_token_ids, wait_for_cleanup
 from fakes.ownership_checks import make_single_step_plan
 from fakes.racks import HOSTS, BareMetalSite, start_bare_metal_site
-from meshlab.cli import app
+from meshlab.commands.cli import app
 from meshlab.live.kubeconfig import Kubeconfig
 from meshlab.live.omni import clusters, machine_labels
 from meshlab.live.omni import resources as types

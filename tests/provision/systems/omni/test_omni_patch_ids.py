@@ -18,13 +18,13 @@ from meshlab.provision.systems.omni.user_patches import (
 
 
 def build(patches):
-    """Return inline patches that set these sysctls, with the positional ids that version 0.2.0 wrote."""
+    """Return inline patches that set these sysctls, with the positional ids of a new cluster."""
     texts = [json.dumps({"machine": {"sysctls": dict.fromkeys(keys, "1")}}) for keys in patches]
     references = [{"source": f"patch {n}", "digest": text, "shared": True} for n, text in enumerate(texts)]
     template = read_settings(
         ClusterTemplate, {"cluster": {"name": "lab"}, "nodes": {"cp": {"patches": references}}}
     )
-    return build_patch_resources(template, {"cp": "1"}, {"cp": texts}, len(texts))
+    return build_patch_resources(template, {"cp": "1"}, {"cp": texts})
 
 
 def store(patches):
@@ -52,12 +52,12 @@ def test_insertion_edit_and_removal_each_write_one_patch():
     live = store(build(["a", "b"]))
     for patches, weights in (
         (["a", "b"], []),
-        (["c", "a", "b"], ["299.1"]),
-        (["c", "a", "d", "b"], ["300.1"]),
-        (["c", "ae", "d", "b"], ["300"]),
-        (["ae", "d", "b"], ["299.1"]),
-        (["ae", "d", "f"], ["302", "301"]),
-        (["a", "d", "fe"], ["302", "300"]),
+        (["c", "a", "b"], ["499.1"]),
+        (["c", "a", "d", "b"], ["500.1"]),
+        (["c", "ae", "d", "b"], ["500"]),
+        (["ae", "d", "b"], ["499.1"]),
+        (["ae", "d", "f"], ["502", "501"]),
+        (["a", "d", "fe"], ["502", "500"]),
     ):
         assert [name.partition("-")[0] for name in sync(live, patches)] == weights
         assert read(live) == patches

@@ -240,7 +240,8 @@ def test_boot_media_has_valid_token_and_private_mode(tmp_path: Path, target: Tar
         assert f"siderolink.api={site.omni.url}?jointoken={token}" in arguments
         schematic = yaml_text.load((media_directory / "schematic.yaml").read_text())
         assert schematic == {"customization": {"extraKernelArgs": arguments}}
-        assert {path.stat().st_mode & 0o777 for path in media_directory.iterdir()} == {0o600}
+        with_token = [path for path in media_directory.iterdir() if token in path.read_text()]
+        assert [path.stat().st_mode & 0o777 for path in with_token] == [0o600, 0o600]
 
     run_with_omni(tmp_path, SUBNET + 2, target, scenario)
 
@@ -410,15 +411,15 @@ def test_extension_change_is_refused_and_omission_ignored(tmp_path: Path, target
     run_with_omni(tmp_path, SUBNET, target, scenario)
 
 
-def test_backups_require_a_working_store(tmp_path: Path, target: Target, plan: Plan) -> None:
+def test_only_a_new_cluster_needs_a_working_backup_store(tmp_path: Path, target: Target, plan: Plan) -> None:
     def scenario(site: OmniSite, omni_target: Target) -> None:
-        operation = create_operation(with_settings(plan["omni/cluster"], backup_every=3600))
+        check = create_operation(with_settings(plan["omni/account"], backups=True))
+        sync = create_operation(with_settings(plan["omni/cluster"], backup_every=3600))
         with open_context(omni_target, "hybrid") as context:
-            (reason,) = operation.find_unmet_preconditions(context)
-            assert "cannot store them (s3: not initialized)" in reason
-            store = site.omni.store.spec(types.BACKUP_STORE, types.BACKUP_STORE_ID)
-            store.configuration_error = ""
-            site.omni.store.put(types.BACKUP_STORE, types.BACKUP_STORE_ID, store)
-            assert operation.find_unmet_preconditions(context) == ()
+            with pytest.raises(StepFailed, match="s3: not initialized"):
+                check.check(context)
+            assert sync.find_unmet_preconditions(context) == ()
+            site.omni.store.put(types.CLUSTER, "hybrid", types.CLUSTER.spec_class())
+            assert isinstance(check.check(context), Found)
 
     run_with_omni(tmp_path, SUBNET, target, scenario)

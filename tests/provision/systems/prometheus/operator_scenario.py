@@ -66,8 +66,8 @@ class Lab:
         monitoring.add_monitoring_steps(builder, context)
         verify.add_partial_verification(builder, "", {SYSTEM.name: SYSTEM.build_expectations(builder)}, ())
         *steps, check = (create_operation(step) for step in builder.steps if ".Service." not in step.id)
-        probes = {step: step.probe(context) for step in steps}
-        changes = [step for step, probe in probes.items() if not isinstance(probe, Found) or probe.differs]
+        probes = [(step, step.probe(context)) for step in steps]
+        changes = [step for step, probe in probes if not isinstance(probe, Found) or probe.differs]
         return changes, check, monitoring.describe_unapplied_monitors(builder.steps, self.topology)
 
     def apply(self, retries_s=0):

@@ -16,6 +16,7 @@ from operator_scenario import PREFIX, STACK, open_lab, start_programs, start_pro
 import meshlab
 from meshlab.live import yaml_text
 from meshlab.live.prometheus_operator import API_VERSION
+from meshlab.provision.manifests.monitoring import KUBELET_READER
 from support import needs
 from support.clock import until
 from support.lone_api_server import POD_ADDRESS
@@ -62,6 +63,10 @@ def read_generated_groups(lab):
 
 def wait_for_all_objects(lab):
     """The operator leaves out an object that it finds invalid."""
+    token = lab.admin.get("v1", "Secret", KUBELET_READER, NAMESPACE)
+    lab.admin.merge(
+        token, {"data": {"token": base64.b64encode(b"token").decode()}}
+    )  # No controller issues it.
     monitors = lab.admin.list(API_VERSION, "PodMonitor", NAMESPACE)
     [rules] = lab.admin.list(API_VERSION, "PrometheusRule", NAMESPACE)
     jobs = {f"podMonitor/{NAMESPACE}/{item['metadata']['name']}/0" for item in monitors}
@@ -75,12 +80,13 @@ def wait_for_all_objects(lab):
 
 
 def write_generated_config(lab):
-    """Only the path of the rules and the access to the API server differ from the operator's files."""
+    """Only the path of the rules, TLS and the access to the API server differ from the operator's files."""
     (lab.folder / "rules.json").write_text(json.dumps({"groups": read_generated_groups(lab)}))
     config = read_generated_config(lab) | {"rule_files": ["rules.json"]}
     for job in config["scrape_configs"]:
         [discovery] = job["kubernetes_sd_configs"]
         discovery |= lab.api_access
+        job["scheme"] = "http"
     (lab.folder / "prometheus.yml").write_text(json.dumps(config))
 
 

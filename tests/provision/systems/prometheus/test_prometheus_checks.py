@@ -156,7 +156,8 @@ def test_the_policy_of_an_offline_plan_covers_the_steps_of_a_live_one(tmp_path):
     needed = {item for step in steps for item in create_operation(step).permissions()}
     needed = {item for item in needed if "monitoring" in item.namespace + item.resource + item.name}
     assert {item.resource.partition(".")[0] for item in needed} == {
-        *("podmonitors", "prometheusrules", "prometheuses", "pods/proxy", "namespaces")
+        *("podmonitors", "prometheusrules", "prometheuses", "pods/proxy", "namespaces"),
+        *("serviceaccounts", "secrets"),
     }
     assert all({item, replace(item, name="")} & granted for item in needed)
     assert not needed & collect_permissions(destroy(topology, target, compare_live=False), topology)

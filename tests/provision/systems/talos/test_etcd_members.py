@@ -13,13 +13,13 @@ import pytest
 
 from fakes import talos_site
 from fakes.talos_site import call, shared_bundle, until
-from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.maintenance import etcd_members
 from meshlab.provision.maintenance.etcd_members import plan_member_repair
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.connections import TALOSCONFIG, Connections
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed

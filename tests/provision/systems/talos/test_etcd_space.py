@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from fakes.talos_site import TalosTestSite, call
-from meshlab.commands.bringup.request import PlanRequest
 from meshlab.emulate.etcd.wire import Alarm, EtcdError
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.target import Target
@@ -21,6 +20,7 @@ from meshlab.provision.maintenance import defragment
 from meshlab.provision.maintenance.defragment import plan_defragmentation
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found

@@ -107,7 +107,9 @@ def test_only_new_user_volumes_are_encrypted(tmp_path: Path) -> None:
 
     with start_bare_metal_site(tmp_path, "omni") as site:
         with_workload("ethereum")
-        site.topology = site.topology.with_component(Orchestrator(name="omni", disk_encryption=True))
+        site.topology = site.topology.with_component(
+            Orchestrator(name="omni", disk_encryption=True, backup_every=0)
+        )
         with pytest.MonkeyPatch.context() as patch:  # An exported template encrypts no user volume.
             patch.setattr("meshlab.provision.systems.omni.volume_encryption._read_kms_endpoint", lambda _: "")
             _, worker = install(site)

@@ -71,7 +71,7 @@ def with_seal(cluster: Topology, seal: str) -> Topology:
 
 @pytest.mark.parametrize(("first", "then"), [("shamir", "awskms"), ("awskms", "shamir")])
 def test_seal_migration_survives_runner_kills(
-    moved: Topology, embedded: Target, first: str, then: str, fake_runner: tuple[str, str], tmp_path: Path
+    moved: Topology, embedded: Target, first: str, then: str, fake_runner: tuple[str, ...], tmp_path: Path
 ) -> None:
     """The runner is killed three times per step; in the full matrix five times, with API faults."""
     before = with_seal(moved, first)

@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from fakes.fake_operations import make_fast_target
-from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.secret import Secret
 from meshlab.live.vault import VaultClient, VaultError
 from meshlab.live.vault.rekeying import RekeyClient
@@ -18,6 +17,7 @@ from meshlab.model import InputError
 from meshlab.model.spec import reference
 from meshlab.provision.maintenance.rotation.shares import plan_rekey
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.run.attempt import StepAttempt
 from meshlab.provision.run.executor import ignore_boundary
 from meshlab.provision.state.lease import Lease

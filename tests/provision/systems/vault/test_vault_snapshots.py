@@ -14,7 +14,6 @@ from typing import Any
 import pytest
 
 from fakes.fake_operations import make_fast_target
-from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target, TargetTimeouts
 from meshlab.live.vault import VaultClient
@@ -28,6 +27,7 @@ from meshlab.provision.maintenance.recovery.vault_restore import (
     plan_restore,
 )
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.session import open_context

@@ -13,11 +13,11 @@ from functools import partial
 from meshlab.api.live.addresses import get_aws_regions
 from meshlab.api.live.capture import infrastructure, kubernetes, talos, vault
 from meshlab.api.live.capture.parallel import ParallelReads, Progress, describe_failed_read, format_error
+from meshlab.importers.snapshot import Coverage, Outcome, Snapshot
+from meshlab.importers.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS, get_reporting_system
 from meshlab.live.clients import SYSTEMS, Clients
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
-from meshlab.model.snapshot import Coverage, Outcome, Snapshot
-from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS, get_reporting_system
 from meshlab.provision.state.connections import Connections
 
 _MAX_CALL_S = 30.0

@@ -8,9 +8,9 @@ from dataclasses import replace
 from typing import Any
 
 from meshlab.api.live.addresses import get_addresses, get_aws_regions
+from meshlab.importers.snapshot import Health, Record, system_record
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.model.snapshot import Health, Record, system_record
 from meshlab.provision.state.connections import Connections
 
 _MAX_FILTER_VALUES = 200
@@ -51,6 +51,7 @@ def _build_instance_record(instance: dict[str, Any], region: str) -> Record:
         region=region,
         zone=instance["Placement"]["AvailabilityZone"],
         address=instance.get("PrivateIpAddress", ""),
+        vpc=instance.get("VpcId", ""),
         type=instance["InstanceType"],
         tags={key: value for key, value in tags.items() if key.startswith(_IDENTIFYING_TAGS)},
     )

@@ -8,12 +8,12 @@ from functools import partial
 from itertools import groupby
 
 from meshlab.api.live.capture.parallel import ParallelReads
+from meshlab.importers.snapshot import Health, Outcome, Record, Snapshot, kubernetes_record, system_record
+from meshlab.importers.snapshot.config_maps import CONFIG_MAP, list_config_map_uses
+from meshlab.importers.snapshot.kinds import IMPORT_KINDS, KUBERNETES_KINDS
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError
 from meshlab.live.kubernetes_snapshot import SOURCE, list_kind, read_config_maps
 from meshlab.model import LiveError
-from meshlab.model.snapshot import Health, Outcome, Record, Snapshot, kubernetes_record, system_record
-from meshlab.model.snapshot.config_maps import CONFIG_MAP, list_config_map_uses
-from meshlab.model.snapshot.kinds import IMPORT_KINDS, KUBERNETES_KINDS
 
 LEASES = {"controller-manager": "kube-controller-manager", "scheduler": "kube-scheduler"}
 """The leader election Lease in kube-system, by service name."""

@@ -11,13 +11,13 @@ import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
+from meshlab.base.environment import extras
+from meshlab.base.messages.sanitize import sanitize_text
+from meshlab.importers.snapshot import Coverage, Outcome, Record, Snapshot
+from meshlab.importers.snapshot.kinds import get_reporting_system
 from meshlab.live import permission
 from meshlab.live.clients import SYSTEMS, describe_client_error, without_userinfo
 from meshlab.model import LiveError, MeshlabError
-from meshlab.model.environment import extras
-from meshlab.model.messages.sanitize import sanitize_text
-from meshlab.model.snapshot import Coverage, Outcome, Record, Snapshot
-from meshlab.model.snapshot.kinds import get_reporting_system
 
 Progress = Callable[[int, int, str], None]
 """Called with the number of finished reads, the number of all reads, and the current activity."""

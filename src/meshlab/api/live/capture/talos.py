@@ -8,9 +8,9 @@ from typing import Any
 
 from meshlab.api.live.addresses import get_addresses
 from meshlab.api.live.capture.parallel import ParallelReads, describe_failed_read, format_error
+from meshlab.importers.snapshot import Health, Record, Snapshot, system_record
+from meshlab.importers.snapshot.files.talos import service_record
 from meshlab.model import LiveError, Machine
-from meshlab.model.snapshot import Health, Record, Snapshot, system_record
-from meshlab.model.snapshot.files.talos import service_record
 from meshlab.provision.state.connections import Connections
 
 SOURCE = "Talos"

@@ -7,8 +7,8 @@ from functools import partial
 from typing import Any
 
 from meshlab.api.live.capture.parallel import ParallelReads, describe_failed_read
+from meshlab.importers.snapshot import Health, Record, Snapshot, system_record
 from meshlab.model import LiveError
-from meshlab.model.snapshot import Health, Record, Snapshot, system_record
 from meshlab.provision.state.connections import Connections
 
 SOURCE = "Vault"

@@ -16,6 +16,7 @@ from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.signature import generate_credentials
 from meshlab.emulate.aws.wire import AwsFault, AwsRequest
 from meshlab.live.aws.credentials import AwsCredentials
+from meshlab.live.aws.keys import INSTANCE_ADDRESS_KEY
 
 
 class InstanceRoles:
@@ -47,7 +48,10 @@ class InstanceRoles:
             return
         action = f"{call.service}:{call.operation}"
         resource = await self._resolve_resource(call)
-        if allows(await self._load_statements(instance_id), IamRequest(action, resource)):
+        instances = await self._call_moto("ec2", "DescribeInstances", InstanceIds=[instance_id])
+        instance = instances["Reservations"][0]["Instances"][0]
+        context = {INSTANCE_ADDRESS_KEY: [address]} if (address := instance.get("PrivateIpAddress")) else {}
+        if allows(await self._load_statements(instance), IamRequest(action, resource, context)):
             return
         message = f"The pods of {instance_id} are not authorized to perform: {action} on resource: {resource}"
         raise AwsFault("AccessDeniedException", message, 400)
@@ -68,13 +72,11 @@ class InstanceRoles:
             raise AwsFault("KMSInvalidStateException", f"{key['Arn']} is {key['KeyState']}.", 400)
         return str(key["Arn"])
 
-    async def _load_statements(self, instance_id: str) -> list[dict[str, Any]]:
-        if self._clock() < self._effective_at.get(instance_id, 0.0):
+    async def _load_statements(self, instance: dict[str, Any]) -> list[dict[str, Any]]:
+        if self._clock() < self._effective_at.get(instance["InstanceId"], 0.0):
             return []
-        instances = await self._call_moto("ec2", "DescribeInstances", InstanceIds=[instance_id])
-        row = instances["Reservations"][0]["Instances"][0]
-        profile = row.get("IamInstanceProfile", {}).get("Arn", "").rpartition("/")[2]
-        if not profile or row["MetadataOptions"]["HttpPutResponseHopLimit"] < 2:
+        profile = instance.get("IamInstanceProfile", {}).get("Arn", "").rpartition("/")[2]
+        if not profile or instance["MetadataOptions"]["HttpPutResponseHopLimit"] < 2:
             return []
         response = await self._call_moto("iam", "GetInstanceProfile", InstanceProfileName=profile)
         statements = []

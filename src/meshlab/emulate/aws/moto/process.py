@@ -8,8 +8,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.gc_tuning import reduce_gc_frequency
 from meshlab.emulate.aws.moto.patches import apply_patches
-from meshlab.gc_tuning import reduce_gc_frequency
 
 
 def _create_service_app(service: Any) -> Any:

@@ -12,7 +12,6 @@ from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH, ApiR
 from meshlab.emulate.kubernetes.objects.status import Object
 
 PODS = RESOURCES_BY_PATH[("", "v1", "pods")]
-NAMESPACES = RESOURCES_BY_PATH[("", "v1", "namespaces")]
 ACCOUNTS = RESOURCES_BY_PATH[("", "v1", "serviceaccounts")]
 CONFIG_MAPS = RESOURCES_BY_PATH[("", "v1", "configmaps")]
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"

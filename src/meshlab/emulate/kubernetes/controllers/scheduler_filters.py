@@ -13,8 +13,6 @@ from meshlab.emulate.kubernetes.objects import meta, selectors
 from meshlab.emulate.kubernetes.objects.defaults import iter_containers
 from meshlab.emulate.kubernetes.objects.status import Object
 
-HOSTNAME = "kubernetes.io/hostname"
-
 
 @dataclass
 class SchedulerSnapshot:

@@ -7,7 +7,7 @@ from typing import Any
 
 from meshlab.emulate.kubernetes.objects import schemas
 from meshlab.emulate.kubernetes.objects.status import Object
-from meshlab.model.parsing.image_names import is_always_pulled
+from meshlab.model.image_names import is_always_pulled
 
 
 def iter_containers(spec: Object) -> Iterator[Object]:

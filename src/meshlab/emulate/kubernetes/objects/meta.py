@@ -7,8 +7,8 @@ import secrets
 import uuid
 from typing import Any
 
+from meshlab.base import units
 from meshlab.emulate.kubernetes.objects.status import Object
-from meshlab.model import units
 
 _NAME_SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 

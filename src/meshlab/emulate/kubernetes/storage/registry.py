@@ -26,7 +26,6 @@ from meshlab.emulate.kubernetes.storage.watchcache import decode, encode
 EVENT_TTL_S = 3600
 """The default of kube-apiserver's ``--event-ttl``."""
 
-Objects = list[Object]
 Warnings = list[str]
 _KINDS_WITH_WRITABLE_STATUS = {"Event", "Endpoints", "Lease"}
 

@@ -19,6 +19,8 @@ from meshlab.emulate.omni.clusters.talos_upgrade import TalosUpgradeController
 from meshlab.emulate.omni.kubernetes_proxy import KubernetesBackend
 from meshlab.emulate.omni.machine_classes import allocate
 from meshlab.emulate.omni.machines import FINALIZER, MachineRegistry
+from meshlab.emulate.omni.validation import is_cluster_locked, is_machine_locked
+from meshlab.emulate.omni.versions import read_release
 from meshlab.emulate.talos.api.config_calls import list_changes_needing_reboot
 from meshlab.emulate.talos.request import LifecycleRequest
 from meshlab.live import yaml_text
@@ -263,11 +265,16 @@ class OmniCluster:
         if settings is None or not _accepts_config(machine) or self.talos_upgrade.needs_upgrade(machine):
             return
         uuid = machine.hardware.uuid
+        if is_cluster_locked(self._store, self.name):
+            return
+        if uuid in self._applied_configs and is_machine_locked(self._store, uuid):  # A first config passes.
+            return
         # Keep the version that the machine joined with. Upgrades patch its components individually.
         version = self._initial_kubernetes_versions.setdefault(uuid, settings.kubernetes_version)
         settings = replace(settings, kubernetes_version=version)
         selection = self._store.spec(types.INSTALL_DISK, uuid)
-        if uuid in self._machines.schematics:  # the installed system boots with its schematic's arguments
+        # The installed system boots with its schematic's arguments. From 1.13, Omni adds those for joining.
+        if uuid in self._machines.schematics and read_release(self._store) < (1, 13):
             machine.hardware = replace(machine.hardware, kernel_arguments=self._machines.schematics[uuid])
         node = NodeSettings(
             role,
@@ -324,7 +331,7 @@ class OmniCluster:
     def _list_patches(self, uuid: str) -> list[str]:
         node = self._store.get(types.MACHINE_SET_NODE, uuid)
         set_id = node.metadata.labels.get(types.LABEL_MACHINE_SET) if node is not None else None
-        # In order of id, as Omni applies them.
+        # Omni applies them from the widest scope to the narrowest, and in order of id within a scope.
         resources = self._store.list("default", types.CONFIG_PATCH.name)
         machine_patches = [
             resource
@@ -338,6 +345,8 @@ class OmniCluster:
             matches_machine = labels.get(types.LABEL_MACHINE, uuid) == uuid
             if types.LABEL_OWN_MACHINE not in labels and matches_set and matches_machine:
                 cluster_patches.append(patch)
+        narrowest_first = (types.LABEL_MACHINE, types.LABEL_MACHINE_SET)
+        cluster_patches.sort(key=lambda patch: [label in patch.metadata.labels for label in narrowest_first])
         return [
             pb.ConfigPatchSpec.FromString(patch.spec.proto_spec).data
             for patch in (*cluster_patches, *machine_patches)

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.omni.clusters.nodes import NodeOperationError, OmniNodeClient
+from meshlab.emulate.omni.validation import is_machine_locked
 from meshlab.live import yaml_text
 from meshlab.live._generated import omni_specs_pb2
 from meshlab.live.omni import resources as types
@@ -80,6 +81,7 @@ class KubernetesUpgradeController:
             for uuid in sorted(versions, key=lambda uuid: machines[uuid].hostname)
             if versions[uuid].get(component, target_version) != target_version
         ]
+        unlocked_steps = [step for step in steps if not is_machine_locked(self._store, step[0])]
         if not steps and not missing_components:
             self._last_completed_version = target_version
             self._publish_status(PHASE_DONE, target_version)
@@ -91,8 +93,10 @@ class KubernetesUpgradeController:
             self._publish_status(
                 PHASE_UPGRADING, target_version, f"{', '.join(missing_components)} not ready"
             )
+        elif not unlocked_steps:
+            self._publish_status(PHASE_UPGRADING, target_version, "waiting for a machine to be unlocked")
         else:
-            uuid, component = steps[0]
+            uuid, component = unlocked_steps[0]
             self._patch(uuid, component, target_version)
             step = f"{machines[uuid].hostname}: updating {component} to {target_version.removeprefix('v')}"
             self._publish_status(PHASE_UPGRADING, target_version, "waiting for a restart", step)

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.omni.clusters.nodes import NodeOperationError, OmniNodeClient
+from meshlab.emulate.omni.validation import is_machine_locked
 from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.emulate.talos.api import roles
 from meshlab.emulate.talos.api.errors import TalosRpcError
@@ -109,14 +110,16 @@ class TalosUpgradeController:
             machine.talos_version != self._target_version for machine in machines.values()
         )
         all_ready = all(machine.stage == "running" and machine.ready for machine in machines.values())
-        if not self._current_uuid and outdated_uuids and (all_ready or reverting):
-            self._current_uuid = min(outdated_uuids, key=lambda uuid: (uuid not in control_planes, uuid))
+        unlocked_uuids = [uuid for uuid in outdated_uuids if not is_machine_locked(self._store, uuid)]
+        if not self._current_uuid and unlocked_uuids and (all_ready or reverting):
+            self._current_uuid = min(unlocked_uuids, key=lambda uuid: (uuid not in control_planes, uuid))
             self._start_upgrade(machines[self._current_uuid])
+        waiting_step = WAITING_STEP if unlocked_uuids else "all machines are locked"
         progress = f"{min(len(machines) - len(outdated_uuids) + 1, len(machines))}/{len(machines)}"
         self._publish_status(
             PHASE_REVERTING if reverting else PHASE_UPGRADING,
             f"reverting update {progress}" if reverting else f"updating machines {progress}",
-            f"current machine: {self._current_uuid}" if self._current_uuid else WAITING_STEP,
+            f"current machine: {self._current_uuid}" if self._current_uuid else waiting_step,
         )
 
     async def _check_progress(self, machine: MachineProtocol) -> None:

@@ -17,6 +17,7 @@ from meshlab.emulate.pods.chain.calls import (
 )
 from meshlab.emulate.pods.chain.head import ChainParameters, SyncState
 from meshlab.emulate.pods.chain.interface import EmulatedChain, EmulatedClient, HttpSender
+from meshlab.model.profiles.geth import HEAD_SCRIPT
 
 
 def _handle_ethereum(state: SyncState, method: str, path: str, body: bytes) -> HttpReply:
@@ -92,6 +93,7 @@ _PRINT_HEAD_SCRIPT = (
     'var head = eth.getBlock("latest");'
     " console.log(head.number, Math.floor(Date.now() / 1000 - head.timestamp))"
 )
+"""The probe's script up to 0.7.0."""
 
 
 async def _run_geth(words: Sequence[str], send: HttpSender) -> str | None:
@@ -100,7 +102,7 @@ async def _run_geth(words: Sequence[str], send: HttpSender) -> str | None:
         return None
     script = words[2]
     match = _HEAD_AGE_PATTERN.fullmatch(script.strip())
-    if match is None and script != _PRINT_HEAD_SCRIPT:
+    if match is None and script not in (HEAD_SCRIPT, _PRINT_HEAD_SCRIPT):
         raise ValueError(f"the emulator does not support {script[:100]!r} in geth's console")
     request = {"jsonrpc": "2.0", "id": 1, "method": "eth_getBlockByNumber", "params": ["latest", False]}
     status, text = await send(8545, "POST", "/", json.dumps(request))

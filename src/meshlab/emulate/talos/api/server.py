@@ -69,7 +69,7 @@ class TalosApi:
 
     async def start(self) -> None:
         """Start listening. Connections are closed until a server certificate is set."""
-        import grpc.aio
+        import grpc  # Importing `grpc.aio` first can deadlock with a thread that imports `grpc`.
 
         options = [
             ("grpc.max_receive_message_length", rpc.MAX_MESSAGE_BYTES),

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_number, as_string, as_strings
 from meshlab.importers.configs.aws.resources import INSTANCE_RESOURCE_TYPES, Resource, Resources
 from meshlab.importers.configs.normalize import normalize_cidr, normalize_name
 from meshlab.importers.partial_spec import PartialComponent
 from meshlab.model.components import EgressRule, Firewall, FirewallRule, LoadBalancer
-from meshlab.model.parsing.coercion import as_number, as_string, as_strings
 
 MachineNameLookup = Callable[[Iterable[Resource]], tuple[str, ...]]
 """A function that returns the machine names of resources."""

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mappings, as_number, as_string, as_strings
 from meshlab.importers.configs.aws.access import find_classic_targets, import_firewalls, import_load_balancers
 from meshlab.importers.configs.aws.resources import INSTANCE_RESOURCE_TYPES, Resource, Resources
 from meshlab.importers.configs.normalize import normalize_address, normalize_cidr, normalize_name
@@ -20,7 +21,6 @@ from meshlab.importers.configs.places import resolve_placement
 from meshlab.importers.configs.roles import is_outside_cluster, role_by_names, role_by_tags
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model import components as c
-from meshlab.model.parsing.coercion import as_mappings, as_number, as_string, as_strings
 
 GIB = 2.0**30
 _MAX_GROUP_SIZE = 10_000

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_number, as_string
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_number, as_string
 
 INSTANCE_RESOURCE_TYPES = ("aws_instance", "aws_spot_instance_request")
 """Resource types that create one machine each."""

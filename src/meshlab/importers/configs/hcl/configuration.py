@@ -14,6 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.parsing import coercion
 from meshlab.importers.configs.aws.resources import Resource
 from meshlab.importers.configs.hcl.functions import PLAIN_TYPES, convert_to_type
 from meshlab.importers.configs.hcl.syntax import FUNCTIONS, Attribute, Block, Body, Scope, iteration_pairs
@@ -31,7 +32,6 @@ from meshlab.importers.configs.hcl.values import (
 )
 from meshlab.importers.configs.normalize import normalize_version
 from meshlab.importers.configs.roles import EACH_VALUE_KEY
-from meshlab.model.parsing import coercion
 
 Labels = tuple[str, str]
 """Type and name of a resource."""

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from meshlab.base.errors import InputError
 from meshlab.importers.configs.hcl.functions import call
 from meshlab.importers.configs.hcl.values import (
     MAX_VALUE_LENGTH,
@@ -29,7 +30,6 @@ from meshlab.importers.configs.hcl.values import (
     unify_types,
     walk_values,
 )
-from meshlab.model.errors import InputError
 
 Scope = Mapping[str, Any]
 Expression = Callable[[Scope], Any]

@@ -9,6 +9,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.errors import InputError
+from meshlab.base.parsing import Limits, parse_yaml, read_text, strip_positions
 from meshlab.importers.configs.hcl.syntax import FUNCTIONS, Scope, iteration_pairs, parse
 from meshlab.importers.configs.hcl.values import (
     UNKNOWN_PLACEHOLDER,
@@ -18,8 +20,6 @@ from meshlab.importers.configs.hcl.values import (
     to_string,
     too_large,
 )
-from meshlab.model.errors import InputError
-from meshlab.model.parsing import Limits, parse_yaml, read_text, strip_positions
 
 _SUFFIXES = {".yaml", ".yml", ".json", ".tftpl", ".tpl", ".tmpl"}
 """The file types that may be read. Other files, such as keys and tokens, are never opened."""

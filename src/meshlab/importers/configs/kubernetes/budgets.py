@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
+from meshlab.base.parsing.coercion import as_number, as_string
 from meshlab.importers.configs.kubernetes.drafts import UNRESOLVED_REASON, WorkloadDraft
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
@@ -18,10 +19,9 @@ from meshlab.importers.configs.kubernetes.objects import (
 )
 from meshlab.importers.configs.kubernetes.pod_spec import convert_selector
 from meshlab.importers.configs.normalize import normalize_labels, normalize_name
+from meshlab.importers.snapshot import Record
 from meshlab.model.constraints import DisruptionBudget, matches_selector
-from meshlab.model.parsing.coercion import as_number, as_string
 from meshlab.model.platform.budgets import NOT_SCALABLE
-from meshlab.model.snapshot import Record
 
 _OVERLAP = "the eviction API rejects pods with more than one budget"
 

@@ -6,9 +6,9 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
+from meshlab.base.parsing.coercion import as_mappings, as_string
 from meshlab.importers.configs.kubernetes.drafts import WorkloadDraft
 from meshlab.importers.configs.normalize import normalize_name
-from meshlab.model.parsing.coercion import as_mappings, as_string
 from meshlab.model.profiles import CHAINS
 
 _PIN_PATTERN = re.compile(r"kubernetes\.io/hostname in \(([\w.-]+)\)")

@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.parsing.coercion import as_mappings, as_number, as_string, as_strings, dig
 from meshlab.importers.configs.kubernetes.controllers import PodSet
 from meshlab.importers.configs.kubernetes.nodes import is_not_ready
 from meshlab.importers.configs.kubernetes.objects import Index, has_name
 from meshlab.importers.configs.normalize import normalize_name
+from meshlab.importers.snapshot import Detail, Outcome, Record, Snapshot
+from meshlab.importers.snapshot.kinds import WORKLOAD_KINDS
 from meshlab.model.assumptions.scope import ASSUMED, NODE_STATES, NODES, WORKLOADS
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.model.parsing.coercion import as_mappings, as_number, as_string, as_strings, dig
-from meshlab.model.snapshot import Detail, Outcome, Record, Snapshot
-from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
 
 _CONTROLLERS = ("Deployment", "StatefulSet", "DaemonSet")
 _UNATTACHED_VOLUME_KEYS = {

@@ -7,15 +7,15 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, dig
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
     format_location,
 )
 from meshlab.importers.configs.kubernetes.pod_spec import PREFERRED, REQUIRED
+from meshlab.importers.snapshot import Detail, Record
+from meshlab.importers.snapshot.records import Key
 from meshlab.model.components import Controller
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
-from meshlab.model.snapshot import Detail, Record
-from meshlab.model.snapshot.records import Key
 
 CONTROLLERS: dict[str, Controller] = {
     "Deployment": "deployment",

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import cache
 
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.parsing.coercion import as_mappings, as_string, dig
 from meshlab.importers.configs.kubernetes.drafts import WorkloadDraft
 from meshlab.importers.configs.kubernetes.objects import Index
 from meshlab.importers.configs.normalize import normalize_name
+from meshlab.importers.snapshot import Record
+from meshlab.importers.snapshot.addresses import may_hold_address
+from meshlab.importers.snapshot.services import ServiceResolver, selects
 from meshlab.model.dependencies.edges import UNREAD_CONFIGURATION
-from meshlab.model.dependencies.services import ServiceResolver, selects
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.model.parsing.coercion import as_mappings, as_string, dig
-from meshlab.model.snapshot import Record
-from meshlab.model.snapshot.addresses import may_hold_address
 
 
 def apply_dependencies(index: Index, drafts: Sequence[WorkloadDraft], names: Sequence[str]) -> None:

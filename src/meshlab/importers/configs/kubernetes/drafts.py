@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from meshlab.importers.configs.kubernetes.controllers import PodSet
+from meshlab.importers.snapshot import Record
 from meshlab.model.platform.profiles import PlatformProfile
-from meshlab.model.snapshot import Record
 
 UNRESOLVED_REASON = "the manifest uses a variable that another tool substitutes"
 

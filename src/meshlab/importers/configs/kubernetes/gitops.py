@@ -12,13 +12,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from meshlab.base.errors import InputError
+from meshlab.base.parsing import JSON_LIMITS, parse_yaml
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
+from meshlab.base.parsing.problems import redact_parse_error
 from meshlab.importers.configs.normalize import normalize_name
-from meshlab.model.errors import InputError
-from meshlab.model.parsing import JSON_LIMITS, parse_yaml
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
-from meshlab.model.parsing.problems import redact_parse_error
-from meshlab.model.snapshot import Record, kubernetes_record
-from meshlab.model.snapshot.records import Key
+from meshlab.importers.snapshot import Record, kubernetes_record
+from meshlab.importers.snapshot.records import Key
 
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml")
 _FLUX_API_GROUP = "kustomize.toolkit.fluxcd.io"

@@ -7,6 +7,7 @@ import re
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
     format_location,
@@ -16,10 +17,9 @@ from meshlab.importers.configs.kubernetes.objects import (
 from meshlab.importers.configs.normalize import normalize_address, normalize_labels, normalize_name
 from meshlab.importers.configs.places import REGION, ZONE, place_by_labels
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
+from meshlab.importers.snapshot import Detail, Record
 from meshlab.model import components
 from meshlab.model.assumptions.observed import build_observed_markers
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string
-from meshlab.model.snapshot import Detail, Record
 
 _CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 _CONTROL_PLANE_LABELS = {

@@ -9,12 +9,12 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from meshlab.base import units
+from meshlab.base.errors import InputError
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, dig
 from meshlab.importers.configs.normalize import normalize_name
-from meshlab.model import units
-from meshlab.model.errors import InputError
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
-from meshlab.model.snapshot import Detail, Record, Snapshot
-from meshlab.model.snapshot.records import Key
+from meshlab.importers.snapshot import Detail, Record, Snapshot
+from meshlab.importers.snapshot.records import Key
 
 _ALPHANUMERIC = re.compile(r"[A-Za-z0-9]")
 _PLACEHOLDER = re.compile(r"\$[{(A-Za-z]|\{\{|^ENC\[")

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from meshlab.base.parsing.coercion import as_string
 from meshlab.importers.configs.kubernetes.drafts import WorkloadDraft
 from meshlab.importers.configs.normalize import normalize_labels, normalize_name
+from meshlab.importers.snapshot.services import uses_cluster_dns
 from meshlab.model.components import Application
 from meshlab.model.constraints import matches_selector
-from meshlab.model.dependencies.services import uses_cluster_dns
-from meshlab.model.parsing.coercion import as_string
 from meshlab.model.platform.profiles import UNKNOWN_STATEFUL, ProfileRegistry
 
 

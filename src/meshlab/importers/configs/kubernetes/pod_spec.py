@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, as_strings, dig
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
     parse_count,
@@ -21,7 +22,6 @@ from meshlab.model.constraints import (
     parse_selector,
     tolerates,
 )
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings, dig
 from meshlab.model.scheduling.requests import pod_requests
 
 Spec = dict[str, Any]

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
+from meshlab.base.parsing.coercion import as_string
 from meshlab.importers.configs.kubernetes.drafts import WorkloadDraft
 from meshlab.importers.configs.normalize import normalize_name
-from meshlab.model.parsing.coercion import as_string
-from meshlab.model.snapshot import Record, Snapshot
+from meshlab.importers.snapshot import Record, Snapshot
 
 _UNMODELLED_OBSTACLE_PATTERN = re.compile(
     r"persistent ?volume|volume node affinity|volume count|scheduling gates|resourceclaim", re.IGNORECASE

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, as_strings, dig
 from meshlab.importers.configs.kubernetes import pod_spec
 from meshlab.importers.configs.kubernetes.completeness import read_failed
 from meshlab.importers.configs.kubernetes.controllers import CONTROLLERS, PodSet
@@ -17,9 +18,8 @@ from meshlab.importers.configs.kubernetes.objects import (
     report_malformed,
     require_resolved,
 )
+from meshlab.importers.snapshot import Detail, Record
 from meshlab.model.constraints import Container, RequestRule, RequestRuleType
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings, dig
-from meshlab.model.snapshot import Detail, Record
 
 _RESOURCES = ("cpu", "memory")
 _RANGE_TYPES: dict[str, RequestRuleType] = {"Container": "container-range", "Pod": "pod-range"}

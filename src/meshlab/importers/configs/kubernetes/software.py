@@ -6,9 +6,9 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mappings, as_string, as_strings
 from meshlab.importers.configs.kubernetes.objects import Index
 from meshlab.importers.configs.normalize import normalize_cidr, normalize_name
-from meshlab.model.parsing.coercion import as_mappings, as_string, as_strings
 from meshlab.model.profiles import MAIN_NETWORKS, PROFILES
 
 _CNIS = {"cilium": "cilium", "calico-node": "calico", "kube-flannel": "flannel", "kube-flannel-ds": "flannel"}

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, as_strings, dig
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
     UnresolvedVariableError,
@@ -14,11 +15,10 @@ from meshlab.importers.configs.kubernetes.objects import (
 )
 from meshlab.importers.configs.kubernetes.pod_spec import convert_selector
 from meshlab.importers.configs.normalize import normalize_name
+from meshlab.importers.snapshot import Record
 from meshlab.model.constraints import VolumeType
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings, dig
 from meshlab.model.platform.profiles import PlatformProfile, ProfileRegistry, matches_any
 from meshlab.model.profiles.deployment import PLACEHOLDER_SIZE
-from meshlab.model.snapshot import Record
 
 _DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
 _EBS_TYPES = ("gp2", "gp3", "io1", "io2", "st1", "sc1")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, as_strings, dig
 from meshlab.importers.configs.kubernetes.drafts import WorkloadDraft
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
@@ -14,10 +15,9 @@ from meshlab.importers.configs.kubernetes.objects import (
 )
 from meshlab.importers.configs.kubernetes.pod_spec import convert_selector
 from meshlab.importers.configs.normalize import normalize_labels, normalize_name
+from meshlab.importers.snapshot import Record
+from meshlab.importers.snapshot.kinds import WEBHOOK_KINDS
 from meshlab.model.constraints import Webhook, matches_selector, parse_selector
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings, dig
-from meshlab.model.snapshot import Record
-from meshlab.model.snapshot.kinds import WEBHOOK_KINDS
 
 _NAME_LABEL = "kubernetes.io/metadata.name"
 _POD_CREATION = {"apiGroups": {"", "*"}, "operations": {"CREATE", "*"}, "resources": {"pods", "*", "*/*"}}

@@ -12,6 +12,7 @@ from contextlib import suppress
 from itertools import count as numbers
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, dig
 from meshlab.importers.configs.kubernetes import pod_spec
 from meshlab.importers.configs.kubernetes.budgets import apply_budgets
 from meshlab.importers.configs.kubernetes.chain_replicas import apply_pinned_machine, merge_replicas
@@ -38,12 +39,11 @@ from meshlab.importers.configs.kubernetes.storage import PodVolume, Storage
 from meshlab.importers.configs.kubernetes.webhooks import apply_webhooks
 from meshlab.importers.configs.normalize import normalize_labels, normalize_name
 from meshlab.importers.partial_spec import PartialComponent
+from meshlab.importers.snapshot import Detail, Record
 from meshlab.model.components import Application, Workload
 from meshlab.model.constraints import Volume, matches_selector, parse_selector, tolerates
 from meshlab.model.imported_chains import describe_lost_role
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
 from meshlab.model.platform.profiles import ProfileRegistry
-from meshlab.model.snapshot import Detail, Record
 
 _HOSTNAME = "kubernetes.io/hostname"
 _GENERATED_LABEL_PATTERN = re.compile(

@@ -16,6 +16,7 @@ from copy import copy
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_number
 from meshlab.importers.configs.document import Document
 from meshlab.importers.configs.normalize import (
     normalize_address,
@@ -26,7 +27,6 @@ from meshlab.importers.configs.normalize import (
 )
 from meshlab.model.components import FirewallRule
 from meshlab.model.components.settings import VXLAN_OVERHEAD_BYTES
-from meshlab.model.parsing.coercion import as_number
 
 _IMAGE_VERSION_PATTERN = re.compile(r":v?(\d{1,4}\.\d{1,4}\.\d{1,4}(?:-[0-9A-Za-z.-]{1,40})?)(?:@|$)")
 _PLATFORM = re.compile(r"/([a-z][a-z-]*?)-installer(?:-secureboot)?/")

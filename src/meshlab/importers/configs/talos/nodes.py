@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from meshlab.base.units import parse_kubernetes_quantity
 from meshlab.importers.configs.normalize import normalize_labels, normalize_name
 from meshlab.importers.configs.places import PLATFORMS, place_by_labels
 from meshlab.importers.configs.talos.documents import TalosSettings
@@ -14,7 +15,6 @@ from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model import components as c
 from meshlab.model.constraints import EFFECTS
 from meshlab.model.scheduling.nodes import CONTROL_PLANE, get_reserved_amount
-from meshlab.model.units import parse_kubernetes_quantity
 
 _DEFAULT_EVICTION_BYTES = 100 * 2.0**20
 

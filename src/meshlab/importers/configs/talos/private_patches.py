@@ -6,8 +6,8 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from meshlab.model.masking.text import mask_text
-from meshlab.model.masking.vocabulary import CREDENTIAL_WORD_PATTERN
+from meshlab.base.masking.text import mask_text
+from meshlab.base.masking.vocabulary import CREDENTIAL_WORD_PATTERN
 
 _CONTENT_KEYS = ("content", "contents", "manifest")
 _FREE_TEXT_KEYS = (*_CONTENT_KEYS, "environment", "env", "variables")

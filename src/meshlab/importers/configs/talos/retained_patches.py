@@ -12,14 +12,14 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.errors import InputError
+from meshlab.base.masking.vocabulary import SECRET_NAMES
+from meshlab.base.parsing import YAML_LIMITS, parse_yaml_documents, read_text, strip_positions
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.configs.talos.nodes import ConfiguredNode
 from meshlab.importers.configs.talos.private_patches import expands_secrets, may_contain_secrets
 from meshlab.importers.partial_spec import PartialComponent
 from meshlab.model.components import MachineGroup
-from meshlab.model.errors import InputError
-from meshlab.model.masking.vocabulary import SECRET_NAMES
-from meshlab.model.parsing import YAML_LIMITS, parse_yaml_documents, read_text, strip_positions
 from meshlab.model.spec.inline_patch import PRIVATE_HEADER, InlinePatch
 from meshlab.model.spec.plain_yaml import dump_portable_yaml
 

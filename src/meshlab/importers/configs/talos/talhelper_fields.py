@@ -11,6 +11,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_list
+
 Document = dict[str, Any]
 
 CLUSTER_KEYS = ("domain", "additionalMachineCertSans", "inlineManifests", "cniConfig")
@@ -61,7 +63,7 @@ def convert_cluster_fields(config: Mapping[str, Any], folder: Path) -> list[Docu
     if config.get("domain") != "cluster.local":
         _set(document, "cluster.network.dnsDomain", config.get("domain"))
     for key, field in (("clusterPodNets", "podSubnets"), ("clusterSvcNets", "serviceSubnets")):
-        if len(_get_list(config, key)) > 1:  # The spec has the first range.
+        if len(as_list(config.get(key))) > 1:  # The spec has the first range.
             _set(document, f"cluster.network.{field}", config[key])
     cni = config.get("cniConfig")
     if isinstance(cni, dict) and cni.get("urls"):
@@ -82,7 +84,7 @@ def convert_node_fields(node: Mapping[str, Any], folder: Path, *, resolver_docum
         node["nodeAnnotations"] = {key: text for key, text in annotations.items() if "{{" not in str(text)}
     resolver: Document = {}
     if resolver_document:  # Talos rejects a config that has both forms.
-        _set(resolver, "nameservers", [{"address": address} for address in _get_list(node, "nameservers")])
+        _set(resolver, "nameservers", [{"address": address} for address in as_list(node.get("nameservers"))])
         _set(resolver, "searchDomains.disableDefault", node.get("disableSearchDomain"))
         node |= {"nameservers": None, "disableSearchDomain": None}
     main: Document = {}
@@ -97,12 +99,12 @@ def convert_node_fields(node: Mapping[str, Any], folder: Path, *, resolver_docum
 
 def _convert_documents(node: Mapping[str, Any]) -> Iterator[Document]:
     for key, kind in _DOCUMENT_KINDS.items():
-        yield from (_build_document(kind, item) for item in _get_list(node, key) if isinstance(item, dict))
+        yield from (_build_document(kind, item) for item in as_list(node.get(key)) if isinstance(item, dict))
     if isinstance(firewall := node.get("ingressFirewall"), dict):
         yield _build_document(
             "NetworkDefaultActionConfig", {"ingress": firewall.get("defaultAction") or "accept"}
         )
-        for rule in _get_list(firewall, "rules"):
+        for rule in as_list(firewall.get("rules")):
             if isinstance(rule, dict):
                 yield _build_document("NetworkRuleConfig", rule)
 
@@ -110,7 +112,7 @@ def _convert_documents(node: Mapping[str, Any]) -> Iterator[Document]:
 def _resolve_includes(owner: Mapping[str, Any], key: str, content_key: str, folder: Path) -> list[Document]:
     """Return a list of files or manifests whose ``@FILE`` contents no longer depend on the talconfig's folder."""
     items = []
-    for original in _get_list(owner, key):
+    for original in as_list(owner.get(key)):
         if isinstance(original, dict):
             item = {name: value for name, value in original.items() if name != "skipEnvsubst"}
             if isinstance(content := item.get(content_key), str) and content.startswith("@"):
@@ -121,11 +123,6 @@ def _resolve_includes(owner: Mapping[str, Any], key: str, content_key: str, fold
 
 def _build_document(kind: str, content: Mapping[str, Any]) -> Document:
     return {"apiVersion": "v1alpha1", "kind": kind, **content}
-
-
-def _get_list(owner: Mapping[str, Any], key: str) -> list[Any]:
-    value = owner.get(key)
-    return value if isinstance(value, list) else []
 
 
 def _set(document: Document, path: str, value: Any) -> None:

@@ -35,7 +35,8 @@ def _list_artifacts(sources: LiveSources, create_session: Callable[[], AwsSessio
     yield Artifact("Auto Scaling activities", "aws/scaling-activities.json", activities)
 
     addresses = [machine.address for machine in topology.machines]
-    reservations = trail.find_reservations(session, addresses, {"meshlab:cluster": topology.name})
+    vpc_ids = [site.vpc_id for site in topology.sites if site.vpc_id]
+    reservations = trail.find_reservations(session, addresses, {"meshlab:cluster": topology.name}, vpc_ids)
     yield Artifact("instances", "aws/instances.json", partial(_fetch_json_lines, lambda: reservations))
     ids = sorted(
         instance["InstanceId"] for reservation in reservations for instance in reservation["Instances"]

@@ -11,6 +11,7 @@ from queue import Empty, SimpleQueue
 from time import monotonic
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.errors import MeshlabError
 from meshlab.incident.collect.collectors.formats import format_json_line, format_resource, format_table
 from meshlab.incident.collect.collectors.interface import (
     Artifact,
@@ -19,7 +20,6 @@ from meshlab.incident.collect.collectors.interface import (
     LiveSources,
 )
 from meshlab.model.components import Machine
-from meshlab.model.errors import MeshlabError
 
 if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient

@@ -5,7 +5,7 @@ Start with `open_evidence`. Its result yields each copy and lists unreadable inp
 
 from __future__ import annotations
 
-from meshlab.incident.collect.files.opening import EVIDENCE_LIMITS, EvidenceImporter, open_evidence
+from meshlab.incident.collect.files.opening import EVIDENCE_LIMITS, open_evidence
 from meshlab.incident.collect.files.source import EvidenceFile, UnreadFile
 
-__all__ = ["EVIDENCE_LIMITS", "EvidenceFile", "EvidenceImporter", "UnreadFile", "open_evidence"]
+__all__ = ["EVIDENCE_LIMITS", "EvidenceFile", "UnreadFile", "open_evidence"]

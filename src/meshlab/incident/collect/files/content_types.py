@@ -1,4 +1,4 @@
-"""Detect file types and text encodings from the first bytes, and normalize text to UTF-8."""
+"""Detect file types from the first bytes, and normalize text."""
 
 from __future__ import annotations
 
@@ -6,19 +6,24 @@ import codecs
 import re
 from collections.abc import Iterable, Iterator
 
-from meshlab.model.parsing.archives.members import UNPACK_HINT
-from meshlab.model.parsing.archives.walker import ZERO_RUN_PATTERN
+from meshlab.base.messages.sanitize import format_count
+from meshlab.base.parsing.archives.members import UNPACK_HINT
+from meshlab.base.parsing.archives.walker import ZERO_RUN_PATTERN
+from meshlab.base.parsing.files import UTF8_HINT
 
 HEAD_BYTES = 4096
 """The length of the prefix used for detection."""
 INCIDENT_METADATA_PATTERN = re.compile(rb'\s*\{\s*"format":\s*"meshlab-(?!samples-|snapshot-)')
 """Matches the start of meshlab's own incident files. Samples and snapshots are excluded because they are evidence."""
+REPLACED_BYTES = "is not UTF-8 text"
+"""The start of the notice about a file that was read whole, apart from single characters."""
 
 _ENCRYPTED_REASON = (
     "is encrypted with age, as talosctl and omnictl support do by default: decrypt it (age --decrypt -i KEY), "
     "or create it again with --no-encryption"
 )
 _BINARY_JOURNAL_REASON = "is a binary systemd journal: convert it with journalctl --file FILE -o json"
+_NOT_TEXT_REASON = f"is a binary file, or text that is not UTF-8: if it is text, {UTF8_HINT}"
 _PACKET_CAPTURE_REASON = "is a packet capture: convert it with tcpdump -tttt -n -r FILE"
 # (byte offset, magic bytes, reason for rejecting the file)
 _UNSUPPORTED_SIGNATURES: tuple[tuple[int, bytes, str], ...] = (
@@ -42,12 +47,8 @@ _UNSUPPORTED_SIGNATURES: tuple[tuple[int, bytes, str], ...] = (
     (0, b"MSCF", f"is a cab archive: {UNPACK_HINT}"),
     (0, b"!<arch>\n", f"is an ar archive: {UNPACK_HINT}"),
 )
-_BYTE_ORDER_MARKS = (
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
+_INVALID_BYTE_PATTERN = re.compile("[\udc80-\udcff]")
+"""What the error handler ``surrogateescape`` makes of a byte that is not UTF-8."""
 _CONTROL_BYTE_PATTERN = re.compile(rb"[\0-\x06\x0e-\x1a\x1c-\x1f]")
 _JOURNAL_EXPORT_PATTERN = re.compile(rb"__CURSOR=|__REALTIME_TIMESTAMP=")
 """`journalctl -o export` writes text with the lengths of some fields in binary."""
@@ -60,52 +61,37 @@ def find_rejection_reason(head: bytes) -> str:
             return reason
     if INCIDENT_METADATA_PATTERN.match(head):
         return "is meshlab incident metadata"
-    if detect_wide_encoding(head):
-        return ""
     text = ZERO_RUN_PATTERN.sub(b"", head)
     # Text may contain about 3 % control bytes, and a journal export 25 % because of its binary lengths.
     max_control_bytes = len(text) // 4 if _JOURNAL_EXPORT_PATTERN.match(head) else len(text) // 32 + 4
-    return (
-        "is a binary file" if not text or len(_CONTROL_BYTE_PATTERN.findall(text)) > max_control_bytes else ""
-    )
+    is_text = text and len(_CONTROL_BYTE_PATTERN.findall(text)) <= max_control_bytes
+    return "" if is_text else _NOT_TEXT_REASON
 
 
-def detect_wide_encoding(head: bytes) -> str:
-    """Return the UTF-16 or UTF-32 codec name for a file, or an empty string for other encodings.
+class Utf8Stream:
+    """The chunks of a file that starts with `head`, with U+FFFD in place of each byte that is not UTF-8."""
 
-    PowerShell's ``>`` writes UTF-16 with a byte order mark. Without one, UTF-16 is detected by alternating zero
-    bytes.
-    """
-    for bom, name in _BYTE_ORDER_MARKS:
-        if head.startswith(bom):
-            return name
-    pairs = len(head) // 2
-    if pairs >= 8:
-        for high_byte_offset, name in ((1, "utf-16-le"), (0, "utf-16-be")):
-            low_bytes = head[1 - high_byte_offset : 2 * pairs : 2]
-            if head[high_byte_offset : 2 * pairs : 2].count(0) > 0.9 * pairs and low_bytes.count(0) == 0:
-                return name
-    return ""
+    def __init__(self, chunks: Iterable[bytes], head: bytes) -> None:
+        self._chunks = chunks
+        self._head = head
+        self._replaced_count = 0
 
+    def __iter__(self) -> Iterator[bytes]:
+        if _JOURNAL_EXPORT_PATTERN.match(self._head):
+            yield from self._chunks
+            return
+        for text in codecs.iterdecode(self._chunks, "utf-8", "surrogateescape"):
+            if not text.isascii():
+                text, count = _INVALID_BYTE_PATTERN.subn("\ufffd", text)
+                self._replaced_count += count
+            yield text.encode()
 
-def convert_to_utf8(chunks: Iterable[bytes], head: bytes) -> Iterator[bytes]:
-    """Convert a stream that starts with `head` to UTF-8, decoding invalid bytes as Windows-1252.
-
-    Valid UTF-8 passes through unchanged, including any byte order mark.
-    """
-    if _JOURNAL_EXPORT_PATTERN.match(head):
-        yield from chunks
-        return
-    wide_encoding = detect_wide_encoding(head)
-    decoder = codecs.getincrementaldecoder(wide_encoding or "utf-8")(
-        "replace" if wide_encoding else _CP1252_ERROR_HANDLER
-    )
-    for chunk in chunks:
-        if not wide_encoding and chunk.isascii() and not decoder.getstate()[0]:
-            yield chunk
-        else:
-            yield decoder.decode(chunk).encode("utf-8", "replace")
-    yield decoder.decode(b"", final=True).encode("utf-8", "replace")
+    def describe_replaced(self) -> str:
+        """Return a notice of the bytes that were replaced so far, or an empty string if there are none."""
+        if not self._replaced_count:
+            return ""
+        replaced = format_count(self._replaced_count, "invalid byte")
+        return f"{REPLACED_BYTES}: it was read with \ufffd in place of {replaced}; save the file as UTF-8"
 
 
 def normalize_line_endings(chunks: Iterable[bytes]) -> Iterator[bytes]:
@@ -115,13 +101,3 @@ def normalize_line_endings(chunks: Iterable[bytes]) -> Iterator[bytes]:
         if convert is None and (b"\n" in chunk or b"\r" in chunk[:-1]):
             convert = b"\n" not in chunk[:-1] and b"\r" in chunk.rstrip(b"\r\n")
         yield re.sub(rb"\r(?!\n)", b"\n", chunk) if convert else chunk
-
-
-def _decode_as_cp1252(error: UnicodeError) -> tuple[str, int]:
-    assert isinstance(error, UnicodeDecodeError)
-    invalid_bytes = error.object[error.start : error.end]
-    return invalid_bytes.decode("cp1252", "replace"), error.end
-
-
-_CP1252_ERROR_HANDLER = "meshlab.latin"
-codecs.register_error(_CP1252_ERROR_HANDLER, _decode_as_cp1252)

@@ -8,10 +8,10 @@ from collections.abc import Iterable
 
 import orjson
 
+from meshlab.base.formats import check_document
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.incident.collect.files.names import make_printable
 from meshlab.incident.collect.files.source import UnreadFile
-from meshlab.model.formats import check_document
-from meshlab.model.messages.sanitize import join_truncated
 
 FORMAT = "meshlab-collection-1"
 MANIFEST_PATTERN = re.compile(rb'\s*\{\s*"format":\s*"meshlab-collection-\d+"')

@@ -58,13 +58,14 @@ class FileNameAllocator:
         names = [sanitize_path(name) for name in candidates]
         numbers = self._numbers.setdefault(names[0], count(2))
         numbered_names = (f"{names[0]}~{number}" for number in numbers)
-        name = next(filter(self._is_free, chain(names, numbered_names)))
+        name = next(filter(self.is_free, chain(names, numbered_names)))
         folded = _fold_case(name)
         (self._folders if folder else self._files).add(folded)
         self._folders.update(folded[:index] for index, char in enumerate(folded) if char == "/")
         return name
 
-    def _is_free(self, name: str) -> bool:
+    def is_free(self, name: str) -> bool:
+        """Return whether `allocate` would accept a name."""
         folded = _fold_case(name)
         parents = (folded[:index] for index, char in enumerate(folded) if char == "/")
         taken = folded in self._files or folded in self._folders

@@ -8,12 +8,19 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
+from meshlab.base.folders.access import is_out_of_space
+from meshlab.base.folders.generated import INDEX_FILE as FILES_INDEX
+from meshlab.base.folders.staging import WORK_PREFIX
+from meshlab.base.parsing import Limits, iter_file_chunks
+from meshlab.base.parsing.archives.walker import MAX_LAYERS, SkippedFile, StreamedFile, UnpackedFiles
+from meshlab.base.parsing.streams import ByteStream, CorruptStreamError
 from meshlab.incident.collect.files.content_types import (
     HEAD_BYTES,
-    convert_to_utf8,
+    Utf8Stream,
     find_rejection_reason,
     normalize_line_endings,
 )
+from meshlab.incident.collect.files.earlier import EarlierEvidence, get_input_name
 from meshlab.incident.collect.files.layouts import EXCLUDED_FILE_PATTERN, infer_origin, infer_pod_name
 from meshlab.incident.collect.files.manifest import MANIFEST_PATTERN, list_missing_evidence
 from meshlab.incident.collect.files.masking.stream import describe_withheld, mask_secrets
@@ -24,9 +31,6 @@ from meshlab.incident.collect.files.store import EvidenceFileStore
 from meshlab.incident.collect.files.unpacker import Unpacker
 from meshlab.incident.collect.files.walk import InputFile, walk_input
 from meshlab.model import InputError
-from meshlab.model.parsing import Limits, iter_file_chunks
-from meshlab.model.parsing.archives.walker import MAX_LAYERS, SkippedFile, StreamedFile, UnpackedFiles
-from meshlab.model.parsing.streams import ByteStream, CorruptStreamError
 
 EVIDENCE_LIMITS = Limits(size=20 * 2.0**30, depth=MAX_LAYERS, values=100_000, time=600)
 """Limits on total text bytes, archive nesting, file count and seconds spent waiting for a pipe."""
@@ -40,6 +44,8 @@ def open_evidence(
     limits: Limits = EVIDENCE_LIMITS,
     *,
     divert: Divert | None = None,
+    destination: Path | None = None,
+    earlier: EarlierEvidence | None = None,
 ) -> EvidenceImporter:
     """Return an iterable that copies each text file in `paths` to a folder.
 
@@ -49,28 +55,43 @@ def open_evidence(
         Files, folders, archives (zip, tar) and compressed files (gzip, bzip2, xz, zstd, lz4).
         ``-`` is standard input.
     folder
-        The incident folder: new, empty or created by meshlab. Copies from an earlier run are replaced.
+        A scratch folder, or the stage of `destination`.
     limits
         ``meshlab --limits`` can raise these but never lowers them.
     divert
         Called with each text file. If it returns True, it has consumed the file, which is then not copied.
+    destination
+        The incident folder that will receive the copies. It is skipped if an input contains it.
+    earlier
+        The evidence to add to.
 
     Raises
     ------
     InputError
-        The folder contains unrelated files or an input path, or the disk has too little space.
+        The disk has too little space.
     """
-    return EvidenceImporter([Path(path) for path in paths], folder, limits, divert)
+    folder.mkdir(parents=True, exist_ok=True)
+    inputs = [Path(path) for path in paths]
+    return EvidenceImporter(inputs, folder, limits, divert=divert, destination=destination, earlier=earlier)
 
 
 class EvidenceImporter:
-    """A single-use iterable that yields each evidence file once its copy is complete.
+    """A single-use iterable that copies the inputs, and then yields the earlier files and the new ones.
 
-    `copied` lists the files yielded so far, and `not_read` lists skipped or incomplete inputs. After the
-    iteration, only `add_excerpts` changes them.
+    `input_count` counts the inputs that were copied or were there already, and `skipped` lists the skipped or
+    incomplete ones. After the iteration, only `add_excerpts` changes them.
     """
 
-    def __init__(self, paths: list[Path], folder: Path, limits: Limits, divert: Divert | None = None) -> None:
+    def __init__(
+        self,
+        paths: list[Path],
+        folder: Path,
+        limits: Limits,
+        *,
+        divert: Divert | None = None,
+        destination: Path | None = None,
+        earlier: EarlierEvidence | None = None,
+    ) -> None:
         requested = limits.with_env_overrides()
         self._limits = replace(
             limits,
@@ -81,56 +102,77 @@ class EvidenceImporter:
         self._paths = paths
         self._divert = divert
         self._store = EvidenceFileStore(folder, self._limits)
-        self.copied: list[EvidenceFile] = []
+        self._destination = destination or folder
+        self._earlier = earlier or EarlierEvidence()
+        self._copies = dict(self._earlier.copies)
         # The copies with each SHA-256 digest, and whether a tool generated their paths.
         self._sources_by_digest: dict[str, list[tuple[EvidenceFile, bool]]] = {}
+        for copy in self._copies.values():
+            tool_generated = infer_origin(get_input_name(copy.name))[1]
+            self._sources_by_digest.setdefault(copy.digest, []).append((copy, tool_generated))
         self._file_count = 0
+        self._input_names: set[str] = set()
         self._skipped_names: list[str] = []
-        self.not_read: list[UnreadFile] = []
-        self._store.begin(paths, self._measure_inputs())
+        self.input_count = 0
+        self.skipped: list[UnreadFile] = []
+        self._store.require_space(self._measure_inputs(), self._destination)
         self._sources = self._import_all()
 
     def __iter__(self) -> Iterator[EvidenceFile]:
         return self._sources
 
-    def add_excerpts(
-        self, files: Iterable[StreamedFile], not_read: Iterable[UnreadFile]
-    ) -> list[EvidenceFile]:
-        """Copy what is kept of the diverted files, record what is not, and return the new copies."""
+    @property
+    def copied(self) -> list[EvidenceFile]:
+        """All stored files."""
+        return list(self._copies.values())
+
+    @property
+    def not_read(self) -> list[UnreadFile]:
+        """The `skipped` inputs, after those of earlier imports that are still missing."""
+        rewritten = {name for name, copy in self._copies.items() if copy != self._earlier.copies.get(name)}
+        earlier_notes = self._earlier.list_notes(self._input_names, rewritten)
+        repeated = set(self.skipped)
+        return [*(note for note in earlier_notes if note not in repeated), *self.skipped]
+
+    def add_excerpts(self, files: Iterable[StreamedFile], not_read: Iterable[UnreadFile]) -> None:
+        """Copy what is kept of the diverted files, and record what is not."""
         for unread in not_read:
             self._record_unread(*unread)
-        count = len(self.copied)
         for file in files:
             try:
                 self._copy_text(file)
             except LimitExceeded as error:
                 self._record_unread(file.names[0], str(error))
-        self._store.finish(self.copied, self.not_read)
-        return self.copied[count:]
+        self._store.write_index(self.copied, self.not_read)
 
     def _measure_inputs(self) -> int:
         """Return the total size of the input files in bytes, before unpacking."""
-        readable_paths = (
-            file.path
-            for path in self._paths
-            for file in walk_input(path, self._store.folder)
-            if not file.skip_reason
-        )
+        files = (file for path in self._paths for file in self._walk(path))
+        readable_paths = (file.path for file in files if not file.skip_reason)
         return sum(_get_file_size(path) or 0 for path in readable_paths)
+
+    def _walk(self, path: Path) -> Iterator[InputFile]:
+        """Yield the files of an input, without the indexes and unfinished files that meshlab has left in it."""
+        for file in walk_input(path, self._destination):
+            parts = file.path.relative_to(path).parts
+            if not any(part.endswith(FILES_INDEX) or part.startswith(WORK_PREFIX) for part in parts):
+                yield file
 
     def _import_all(self) -> Iterator[EvidenceFile]:
         for path in self._paths:
-            yield from self._import_path(path)
+            self._import_path(path)
         if self._skipped_names:
             others = f"and {len(self._skipped_names) - 1} more were" if self._skipped_names[1:] else "was"
             self._record_unread(
                 self._skipped_names[0], f"{others} skipped: secrets, manifests and schemas are not read"
             )
-        self._store.finish(self.copied, self.not_read)
+        self._store.write_index(self.copied, self.not_read)
+        yield from self.copied
 
-    def _import_path(self, path: Path) -> Iterator[EvidenceFile]:
+    def _import_path(self, path: Path) -> None:
         max_files = self._limits.values
-        for file in walk_input(path, self._store.folder):
+        for file in self._walk(path):
+            self._input_names.add(file.names[0])
             try:
                 for entry in self._unpack(file):
                     if self._file_count == max_files:
@@ -142,8 +184,9 @@ class EvidenceImporter:
                         self._record_unread(*entry)
                     elif EXCLUDED_FILE_PATTERN.search(entry.names[0]):
                         self._skipped_names.append(entry.names[0])
-                    elif (source := self._copy_file(entry)) is not None:
-                        yield source
+                    else:
+                        self._input_names.add(entry.names[0])
+                        self._copy_file(entry)
             except LimitExceeded as error:
                 self._record_unread(file.names[0], str(error))
 
@@ -162,8 +205,8 @@ class EvidenceImporter:
             StreamedFile(file.names, stream, size or 0), None if size is None else file.path
         )
 
-    def _copy_file(self, file: StreamedFile) -> EvidenceFile | None:
-        """Copy a text file. Record a reason and return None for unusable files and duplicates."""
+    def _copy_file(self, file: StreamedFile) -> None:
+        """Copy a text file, or record why it is unusable."""
         stream = file.stream
         head = stream.peek(HEAD_BYTES)
         if MANIFEST_PATTERN.match(head):
@@ -171,7 +214,7 @@ class EvidenceImporter:
                 file.names[0], mask_secrets(stream.iter_chunks(), Counter())
             ):
                 self._record_unread(*missing)
-            return None
+            return
         if head:
             reason = find_rejection_reason(head) or self._store.check_space(file.size)
         elif stream.damage:
@@ -180,42 +223,53 @@ class EvidenceImporter:
             reason = "contains only zero bytes" if stream.bytes_read else "is empty"
         if reason:
             self._record_unread(file.names[0], reason)
-            return None
-        if self._divert and self._divert(file):
-            return None
-        return self._copy_text(file)
+        elif not (self._divert and self._divert(file)):
+            self._copy_text(file)
 
-    def _copy_text(self, file: StreamedFile) -> EvidenceFile | None:
+    def _copy_text(self, file: StreamedFile) -> None:
         """Write the masked copy of a text file, unless it is a duplicate or cannot be written."""
         stream = file.stream
         head = stream.peek(HEAD_BYTES)
         secret_counts: Counter[str] = Counter()
         name = self._store.names.allocate(file.names)
+        origin, tool_generated = infer_origin(get_input_name(sanitize_path(file.names[0])))
+        utf8 = Utf8Stream(stream.iter_chunks(), head)
         try:
-            text = split_response(normalize_line_endings(convert_to_utf8(stream.iter_chunks(), head)), head)
-            path, digest, size = self._store.write_copy(name, mask_secrets(text, secret_counts))
+            text = split_response(normalize_line_endings(utf8), head)
+            with self._store.draft_copy(mask_secrets(text, secret_counts)) as (path, digest, size):
+                draft = EvidenceFile(name, path, digest, size, origin=origin, masked=dict(secret_counts))
+                stored_name = self._keep(draft, tool_generated=tool_generated)
         except OSError as error:
+            if is_out_of_space(error):
+                raise
             self._record_unread(name, f"cannot be copied: {(error.strerror or str(error)).lower()}")
+            return
+        self.input_count += 1
+        if stored_name and stream.damage:
+            self._record_unread(stored_name, f"is incomplete: {stream.damage}; the intact part was read")
+        if stored_name and (replaced := utf8.describe_replaced()):
+            self._record_unread(stored_name, replaced)
+        if stored_name and (withheld := describe_withheld(secret_counts)):
+            self._record_unread(stored_name, f"is incomplete: {withheld}")
+
+    def _keep(self, draft: EvidenceFile, *, tool_generated: bool) -> str | None:
+        """Store a draft and return its name, unless its text is stored already."""
+        continued = self._earlier.find_continued(draft)
+        if continued is None and self._earlier.contains(draft):
             return None
-        origin, tool_generated = infer_origin(sanitize_path(file.names[0]))
-        source = EvidenceFile(name, path, digest, size, origin, dict(secret_counts))
-        for other, other_tool_generated in self._sources_by_digest.setdefault(digest, []):
+        for other, other_tool_generated in self._sources_by_digest.setdefault(draft.digest, []):
             # Two machines can produce identical output, but assume a duplicate unless a tool wrote both paths.
-            is_distinct = other.origin != origin and tool_generated and other_tool_generated
-            if not is_distinct and not _are_logs_of_different_pods(source, other):
-                self._store.drop(source)
-                self._record_unread(name, f"is identical to {other.name}")
+            is_distinct = other.origin != draft.origin and tool_generated and other_tool_generated
+            if not is_distinct and not _are_logs_of_different_pods(draft, other):
+                self._record_unread(draft.name, f"is identical to {other.name}")
                 return None
-        self._sources_by_digest[digest].append((source, tool_generated))
-        self.copied.append(source)
-        if stream.damage:
-            self._record_unread(name, f"is incomplete: {stream.damage}; the intact part was read")
-        if withheld := describe_withheld(secret_counts):
-            self._record_unread(name, f"is incomplete: {withheld}")
-        return source
+        name = continued.name if continued else self._earlier.choose_name(draft)
+        self._copies[name] = replace(draft, name=name, path=self._store.keep(draft.path, name))
+        self._sources_by_digest[draft.digest].append((self._copies[name], tool_generated))
+        return name
 
     def _record_unread(self, name: str, reason: str) -> None:
-        self.not_read.append(UnreadFile(make_printable(name), reason))
+        self.skipped.append(UnreadFile(make_printable(name), reason))
 
 
 def _are_logs_of_different_pods(first: EvidenceFile, second: EvidenceFile) -> bool:

@@ -27,6 +27,8 @@ class EvidenceFile:
         ``container``, ``program`` and ``command``.
     masked
         The number of masked secrets by type.
+    unedited_digest
+        If the user has edited the copy, its digest before that. By it, the same input is recognized.
     """
 
     name: str
@@ -35,6 +37,7 @@ class EvidenceFile:
     size: int
     origin: Mapping[str, str] = field(default_factory=dict, hash=False)
     masked: Mapping[str, int] = field(default_factory=dict, hash=False)
+    unedited_digest: str = ""
 
 
 class UnreadFile(NamedTuple):

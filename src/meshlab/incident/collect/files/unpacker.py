@@ -6,13 +6,13 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import BinaryIO
 
+from meshlab.base.parsing.archives.compression import Compression
+from meshlab.base.parsing.archives.members import UNPACK_HINT
+from meshlab.base.parsing.archives.walker import ArchiveWalker
+from meshlab.base.parsing.streams import ByteStream
 from meshlab.incident.collect.files.names import sanitize_path
 from meshlab.incident.collect.files.source import LimitExceeded
 from meshlab.incident.collect.files.store import EvidenceFileStore
-from meshlab.model.parsing.archives.compression import Compression
-from meshlab.model.parsing.archives.members import UNPACK_HINT
-from meshlab.model.parsing.archives.walker import ArchiveWalker
-from meshlab.model.parsing.streams import ByteStream
 
 MAX_EXPANSION_RATIO = 1_000
 """The limit on unpacked size divided by input size, enforced above `EXPANSION_CHECK_BYTES`.

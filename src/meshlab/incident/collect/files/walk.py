@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from meshlab.base.parsing import STDIN, suggest_path
+from meshlab.base.parsing.archives.members import LINK_SKIP_REASON
 from meshlab.incident.collect.files.layouts import find_node_prefix
 from meshlab.incident.collect.files.store import (
     LOGS_FOLDER,
@@ -16,8 +18,6 @@ from meshlab.incident.collect.files.store import (
     STATEMENT_FILE,
     is_incident_folder,
 )
-from meshlab.model.parsing import STDIN, suggest_path
-from meshlab.model.parsing.archives.members import LINK_SKIP_REASON
 
 _INCIDENT_FOLDER_MESSAGE = "is an incident folder: pass it separately to read its files"
 
@@ -108,7 +108,8 @@ def _walk_folder(path: Path, output_folder: Path) -> Iterator[InputFile]:
 
 def _build_input_file(entry_path: Path, path: Path, real_root: Path, reason: str = "") -> InputFile:
     """Name a file relative to the input folder. A fallback name with that folder's name resolves collisions."""
-    relative_name = entry_path.relative_to(path).as_posix()
+    is_stored = entry_path.parent.is_relative_to(path / SOURCES) and is_incident_folder(path)
+    relative_name = entry_path.relative_to(path / SOURCES if is_stored else path).as_posix()
     root_name = real_root.name or "root"
     return InputFile(
         (root_name,) if relative_name == "." else (relative_name, f"{root_name}/{relative_name}"),

@@ -16,13 +16,13 @@ from time import monotonic
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.collect.observe.probes import NoResponseError, ProbePathError
 from meshlab.live.errors import NoRouteError
 from meshlab.live.kubeconfig import Kubeconfig
 from meshlab.live.kubernetes_transport import create_pool, decode_object, encode_body, send_request
 from meshlab.live.secret import Secret
 from meshlab.model import InputError
-from meshlab.model.units import humanize_duration
 
 if TYPE_CHECKING:
     from urllib3 import PoolManager

@@ -12,10 +12,10 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Literal
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.collect.observe.samples import ProbeSample
 from meshlab.incident.collect.observe.segments import ProbeMark, build_marks
 from meshlab.model import State, Topology, Workload
-from meshlab.model.units import humanize_duration
 
 SLOW_WRITE_S = 1.0
 """A write that takes longer counts as slow. A shorter probe interval lowers this threshold."""

@@ -10,13 +10,15 @@ import math
 import threading
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from pathlib import Path
 from types import TracebackType
 from typing import IO, Any, Literal, get_args
 
+from meshlab.base.formats import check_document
+from meshlab.base.masking.text import mask_text
+from meshlab.base.parsing import read_json_lines
 from meshlab.model import InputError
-from meshlab.model.formats import check_document
-from meshlab.model.parsing import read_json_lines
 
 ProbeOutcome = Literal["answered", "refused", "silent", "no-path"]
 """The outcome of a probe.
@@ -144,7 +146,7 @@ class SampleLog:
             "got_s": round(sample.received_at, 6),
             "outcome": sample.outcome,
             "answer": dict(sample.answer),
-            "error": sample.error,
+            "error": _mask_error(sample.error),
         }
         return replace(sample, line=self._write(row))
 
@@ -224,10 +226,16 @@ def _parse_sample(row: dict[str, Any], line: int) -> ProbeSample:
         raise ValueError("its answer is not a mapping")
     probe = str(row["probe"])
     component = str(row["component"])
-    error = str(row.get("error", ""))
+    error = _mask_error(str(row.get("error", "")))
     sent_at = _parse_finite(row["sent_s"])
     received_at = _parse_finite(row["got_s"])
     return ProbeSample(probe, component, sent_at, received_at, row["outcome"], answer, error, line)
+
+
+@lru_cache(1024)
+def _mask_error(error: str) -> str:
+    """Mask a probe's error, which can quote a URL or a response. The same one recurs at every interval."""
+    return error and mask_text(error)
 
 
 def _parse_finite(value: Any) -> float:

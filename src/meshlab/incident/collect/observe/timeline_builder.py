@@ -12,6 +12,7 @@ from functools import partial
 from itertools import pairwise, zip_longest
 from typing import Any
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.collect.observe import readings
 from meshlab.incident.collect.observe.changes import (
     SampleChangeDetector,
@@ -40,7 +41,6 @@ from meshlab.incident.collect.observe.segments import (
 )
 from meshlab.model import Interval, RaftGroup, Series, State, Timeline, Topology
 from meshlab.model.platform.chain_service import ChainService
-from meshlab.model.units import humanize_duration
 
 UNRESPONSIVE_SYMPTOM_S = 20.0
 """Seconds without a reply after which a running control-plane node counts as a symptom."""

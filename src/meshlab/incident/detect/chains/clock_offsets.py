@@ -8,9 +8,9 @@ from datetime import timedelta, timezone
 from itertools import combinations
 from typing import Any, NamedTuple
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.clocks.zones import MAX_UTC_OFFSET_S, MIN_UTC_OFFSET_S, round_to_quarter_hour
 from meshlab.incident.detect.chains.readings import ReplicaReadings
-from meshlab.model.units import humanize_duration
 
 MIN_SHARED_HEIGHTS = 3
 TOLERANCE_S = 90.0

@@ -8,6 +8,7 @@ from dataclasses import replace
 from itertools import groupby
 from statistics import median
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.bursts import NORMAL_RESTART_S
 from meshlab.incident.detect.chains.replicas import ReplicaHistory
@@ -24,7 +25,6 @@ from meshlab.model.chains.states import (
 )
 from meshlab.model.states import State
 from meshlab.model.tables.fork_readiness import find_fork_at
-from meshlab.model.units import humanize_duration
 
 MAX_STARTUP_S = 300.0
 """A new replica can wait this long for its first peer or its other client. An estimate."""

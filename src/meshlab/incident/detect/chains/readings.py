@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, Protocol
 
 import orjson
 
+from meshlab.importers.snapshot import Record
 from meshlab.incident.collect.observe.samples import WatchSamples
 from meshlab.incident.detect.chains.nodes import POD_PATTERN, get_host, identify_chain, identify_target_chain
 from meshlab.incident.detect.chains.rewinds import MAX_REORG_BLOCKS
@@ -33,7 +34,6 @@ from meshlab.model.chains.states import MIN_LIMIT_S, Reading
 from meshlab.model.platform.chain_service import ChainService, get_max_head_age_s
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import MAINNET
-from meshlab.model.snapshot import Record
 
 YOUNG_CHAIN_HEIGHT = 1_000_000
 """The main networks passed this height years ago."""

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import RowBurst, build_finding, group_by, split_bursts
 from meshlab.incident.detect.chains.nodes import (
     ChainNodeKey,
@@ -29,7 +30,6 @@ from meshlab.incident.detect.row_fields import collect_values, get_int
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.profiles import CHAINS
 from meshlab.model.states import State
-from meshlab.model.units import humanize_duration
 
 MIN_RETRY_GAP_S = 60.0
 """A second rejection after this long is a retry, not the same block arriving from two peers."""

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.chains.nodes import ChainNodeKey, describe_node, get_workload_name, group_by_node
 from meshlab.incident.detect.formatting import format_time_suffix
 from meshlab.incident.detect.interface import (
@@ -18,7 +19,6 @@ from meshlab.incident.detect.interface import (
 from meshlab.incident.detect.row_fields import get_float, get_int
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
-from meshlab.model.units import humanize_duration
 
 MAX_REORG_BLOCKS = 64
 """The deepest normal reorg: two Ethereum epochs. A deeper rewind means that the node lost blocks."""

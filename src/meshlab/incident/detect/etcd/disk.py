@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import build_finding, get_subject, group_bursts, split_bursts
 from meshlab.incident.detect.etcd.leaders import list_leader_terms
 from meshlab.incident.detect.formatting import format_count, format_occurrences
@@ -13,7 +14,6 @@ from meshlab.incident.detect.interface import (
     deduplicate_rows,
     get_time_span,
 )
-from meshlab.model.units import humanize_duration
 
 ELECTION_WINDOW_S = 10.0
 """An election caused by a stalled leader completes within a few election timeouts (1 s each on Talos)."""

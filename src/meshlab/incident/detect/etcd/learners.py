@@ -6,6 +6,7 @@ import math
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import RowBurst, build_finding, get_subject, group_bursts
 from meshlab.incident.detect.etcd.configuration import describe_tolerance, list_memberships
 from meshlab.incident.detect.formatting import format_count, format_time_suffix, join_names
@@ -20,7 +21,6 @@ from meshlab.incident.detect.interface import (
 from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
-from meshlab.model.units import humanize_duration
 
 NORMAL_PROMOTION_S = 30.0
 """In a normal join, promotion is rejected a few times until the learner has caught up."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import build_finding, get_subject, group_bursts, group_by, split_bursts
 from meshlab.incident.detect.formatting import summarize_names
 from meshlab.incident.detect.interface import (
@@ -16,7 +17,6 @@ from meshlab.incident.detect.interface import (
 )
 from meshlab.incident.detect.row_fields import collect_values
 from meshlab.incident.store.rows import EvidenceRow
-from meshlab.model.units import humanize_duration
 
 NODE_GRACE_PERIOD_S = 40.0
 """``--node-monitor-grace-period``: after this long without a renewal a node is NotReady."""

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise
 
+from meshlab.base.units import humanize_bytes, humanize_duration
 from meshlab.incident.detect.bursts import build_finding, group_bursts, group_by, split_bursts
 from meshlab.incident.detect.chains.nodes import (
     ChainNodeKey,
@@ -31,7 +32,6 @@ from meshlab.incident.detect.row_fields import get_float, get_int
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.profiles import CHAINS
 from meshlab.model.states import State
-from meshlab.model.units import humanize_bytes, humanize_duration
 
 _OOM_INVOKED_TEXT = " invoked oom-killer: "
 _CONTAINER_OOM_PATTERN = re.compile(r"OOMKilled|TaskOOM|Memory cgroup out of memory")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
+from meshlab.base.units import humanize_bytes, humanize_duration
 from meshlab.incident.detect.bursts import build_finding, get_subject, group_bursts
 from meshlab.incident.detect.formatting import format_occurrences, shorten_text, summarize_names
 from meshlab.incident.detect.interface import (
@@ -16,7 +17,6 @@ from meshlab.incident.detect.interface import (
 )
 from meshlab.incident.detect.row_fields import collect_values, get_float
 from meshlab.incident.store.rows import EvidenceRow
-from meshlab.model.units import humanize_bytes, humanize_duration
 
 OOM_CONTROLLER = "runtime.OOMController"
 AMPLE_FREE_BYTES = 1 << 30

@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import group_overlapping
 from meshlab.incident.detect.formatting import format_duration_range
@@ -23,7 +24,6 @@ from meshlab.incident.detect.interface import (
 from meshlab.incident.detect.vault.pods import describe_server, get_peer, select_vault_rows
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
-from meshlab.model.units import humanize_duration
 
 MAX_LISTED_ELECTIONS = 8
 """A burst with more elections is reported as one finding."""

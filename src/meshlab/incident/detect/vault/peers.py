@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import partial
 
+from meshlab.base.parsing.coercion import as_mappings
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import (
     RowBurst,
@@ -23,7 +24,6 @@ from meshlab.incident.detect.bursts import (
 from meshlab.incident.detect.formatting import format_occurrences, format_time_suffix, summarize_names
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, deduplicate_rows
 from meshlab.incident.detect.vault.pods import describe_server, get_peer, select_vault_rows
-from meshlab.incident.parse.parsers.interface import as_object_list
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
 
@@ -135,7 +135,7 @@ def detect_loopback_addresses(evidence: Evidence) -> Iterator[IncidentFinding]:
     has_routable = False
     for row in evidence.select("membership"):
         if row.actor == "vault":
-            for entry in (row.keys, *as_object_list(row.keys.get("servers"))):
+            for entry in (row.keys, *as_mappings(row.keys.get("servers"))):
                 address = str(entry.get("address", ""))
                 server = str(entry.get("server") or entry.get("id") or "")
                 if _LOOPBACK_PATTERN.match(address) and server:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 
+from meshlab.base.units import humanize_bytes, humanize_duration
 from meshlab.incident.detect.bursts import build_finding, group_bursts
 from meshlab.incident.detect.formatting import format_occurrences
 from meshlab.incident.detect.interface import (
@@ -20,7 +21,6 @@ from meshlab.incident.detect.interface import (
 from meshlab.incident.detect.row_fields import collect_values
 from meshlab.incident.detect.vault.pods import describe_server, get_peer, select_vault_rows
 from meshlab.incident.store.rows import EvidenceRow
-from meshlab.model.units import humanize_bytes, humanize_duration
 
 JOIN_WINDOW_S = 3600.0
 """A server that is removed within this time after it was added was still joining."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from meshlab.base.parsing.columns import split_cells
 from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlock
-from meshlab.model.parsing.columns import split_cells
 
 _NAME_LINE_PATTERN = re.compile(r"Name:(?: {2,}|\t+)\S")
 _KEY_VALUE_PATTERN = re.compile(r"\s*(?P<key>[^\s:][^:]{0,80}):(?:\s+(?P<value>.*))?$")

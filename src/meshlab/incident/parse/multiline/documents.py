@@ -12,8 +12,8 @@ from typing import Any
 
 import orjson
 
+from meshlab.base.parsing import JSON_LIMITS
 from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlock
-from meshlab.model.parsing import JSON_LIMITS
 
 _DECODER = json.JSONDecoder()
 _JSON_LINE_START_PATTERN = re.compile(r"\s*(?:$|[\"{}\[\],:\d-]|true|false|null)")

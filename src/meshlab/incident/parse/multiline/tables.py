@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from meshlab.base.parsing.columns import ColumnHeader, split_cells
 from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlock
-from meshlab.model.parsing.columns import ColumnHeader, split_cells
 
 _HEADING_PATTERN = re.compile(r"(?:[A-Z][A-Za-z0-9()%/-]*(?: [A-Z][A-Za-z0-9()%/-]*)*|\*)$")
 

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Any
 
+from meshlab.base.parsing import Limits, parse_yaml
 from meshlab.incident.parse.multiline.documents import with_kind
 from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlock
 from meshlab.model import InputError
-from meshlab.model.parsing import Limits, parse_yaml
 
 _DOCUMENT_START_PATTERN = re.compile(
     r"(?:node|apiVersion|kind|metadata|spec|items|machine|cluster|version): ?[^{]*$"

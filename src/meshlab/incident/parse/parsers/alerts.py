@@ -10,9 +10,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.interface import Item, LogRecord, as_mapping, as_object_list
+from meshlab.base.messages.sanitize import sanitize_text
+from meshlab.base.parsing.coercion import as_mappings
+from meshlab.incident.parse.parsers.interface import Item, LogRecord, as_mapping
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_iso_timestamp
-from meshlab.model.messages.sanitize import sanitize_text
 
 SUBJECT_LABELS = ("instance", "node", "pod", "server", "destination_workload")
 _KEPT_LABELS = ("job", "workload", "replica", "site")
@@ -26,16 +27,14 @@ def get_subject(labels: Mapping[str, Any]) -> str:
 def parse_alerts(item: Item) -> list[LogRecord] | None:
     """Parse an alert, a group of Alertmanager's API, or a response of Prometheus's ``/alerts`` or ``/rules``."""
     if isinstance(item.get("labels"), dict):
-        entries = [item, *as_object_list(item.get("alerts"))]
+        entries = [item, *as_mappings(item.get("alerts"))]
         if records := [_parse_alertmanager(entry) for entry in entries if "startsAt" in entry]:
             return records
     if "ruleName" in item and "evalMatches" in item:  # Grafana's legacy alerting sends no time.
         state = "resolved" if item.get("state") == "ok" else "firing"
         return [make_alert_record({"alertname": item["ruleName"]}, state, None)]
     data = as_mapping(item.get("data") if item.get("status") == "success" else None)
-    rules = [
-        rule for group in as_object_list(data.get("groups")) for rule in as_object_list(group.get("rules"))
-    ]
+    rules = [rule for group in as_mappings(data.get("groups")) for rule in as_mappings(group.get("rules"))]
     if "alerts" not in data and not rules:
         return None
     return [
@@ -43,7 +42,7 @@ def parse_alerts(item: Item) -> list[LogRecord] | None:
             as_mapping(entry.get("labels")), str(entry.get("state")), _parse_time(entry, "activeAt")
         )
         for parent in (data, *rules)
-        for entry in as_object_list(parent.get("alerts"))
+        for entry in as_mappings(parent.get("alerts"))
     ]
 
 

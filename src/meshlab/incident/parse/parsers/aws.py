@@ -13,8 +13,9 @@ from typing import Any
 
 import orjson
 
+from meshlab.base.parsing.coercion import as_mappings
 from meshlab.incident.parse.parsers.classifier import GENERIC_ERROR_CLASSIFIER
-from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping, as_object_list
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping
 from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_iso_timestamp
 
@@ -149,7 +150,7 @@ def _parse_lookup_event(item: Item) -> Iterator[LogRecord]:
         return
     instance_ids = [
         str(entry.get("ResourceName"))
-        for entry in as_object_list(item.get("Resources"))
+        for entry in as_mappings(item.get("Resources"))
         if entry.get("ResourceType") == "AWS::EC2::Instance"
     ]
     yield from _convert_cloudtrail_event(
@@ -236,7 +237,7 @@ def _find_affected_instances(record: Mapping[str, Any]) -> dict[str, dict[str, s
             continue
         if _INSTANCE_ID_PATTERN.fullmatch(str(section.get("instanceId", ""))):
             instances.setdefault(section["instanceId"], {})
-        for entry in as_object_list(as_mapping(section.get("instancesSet")).get("items")):
+        for entry in as_mappings(as_mapping(section.get("instancesSet")).get("items")):
             if "instanceId" not in entry:
                 continue
             state = instances.setdefault(str(entry["instanceId"]), {})
@@ -364,7 +365,7 @@ def _parse_eventbridge_event(item: Item) -> Iterator[LogRecord]:
 
 def _parse_reservation(item: Item) -> Iterator[LogRecord]:
     """Parse a reservation of ``describe-instances``."""
-    for entry in as_object_list(item["Instances"]):
+    for entry in as_mappings(item["Instances"]):
         if "InstanceId" in entry:
             yield from _parse_instance(entry)
 
@@ -372,7 +373,7 @@ def _parse_reservation(item: Item) -> Iterator[LogRecord]:
 def _parse_instance(item: Item) -> Iterator[LogRecord]:
     if "PrivateIpAddress" not in item and "State" not in item and "Tags" not in item:
         return
-    tags = as_object_list(item.get("Tags"))
+    tags = as_mappings(item.get("Tags"))
     name = next((str(tag.get("Value", "")) for tag in tags if tag.get("Key") == "Name"), "")
     state = item.get("State")
     status = str(state.get("Name", "")) if isinstance(state, dict) else str(state or "")
@@ -406,7 +407,7 @@ def _parse_instance_status(item: Item) -> Iterator[LogRecord]:
         if not isinstance(result, dict):
             continue
         status = str(result.get("Status", ""))
-        details = as_object_list(result.get("Details"))
+        details = as_mappings(result.get("Details"))
         since = next(
             (_parse_time(entry["ImpairedSince"]) for entry in details if entry.get("ImpairedSince")), None
         )
@@ -414,7 +415,7 @@ def _parse_instance_status(item: Item) -> Iterator[LogRecord]:
         fields = {"instance": instance, "check": check, "status": status}
         level = "error" if kind == "unhealthy" else "info"
         yield LogRecord(f"{instance}: {check} is {status}", since, level, "ec2", instance, kind, fields)
-    for event in as_object_list(item.get("Events")):
+    for event in as_mappings(item.get("Events")):
         text = f"{instance}: {event.get('Code')} planned: {event.get('Description')}"
         fields = {"instance": instance, "event": event.get("Code", "")}
         yield LogRecord(

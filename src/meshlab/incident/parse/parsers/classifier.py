@@ -7,8 +7,8 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import cache, cached_property, lru_cache
 from typing import Any, NamedTuple
 
+from meshlab.base.parsing import parse_yaml
 from meshlab.model.data_files import data_file
-from meshlab.model.parsing import parse_yaml
 
 _REGEX_SYNTAX_PATTERN = re.compile(
     r"\\[A-Za-z]|\[\^?\]?(?:\\.|[^\]])*\]|(?:\\.|[^\\])(?=[?*{])|\{[^}]*\}|[.^$?*+]"

@@ -10,6 +10,8 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_list, as_mappings
+from meshlab.importers.snapshot import Health, system_record
 from meshlab.incident.parse.parsers.classifier import (
     GENERIC_ERROR_CLASSIFIER,
     UNCLASSIFIED,
@@ -22,7 +24,6 @@ from meshlab.incident.parse.parsers.interface import (
     Item,
     LogParser,
     LogRecord,
-    as_object_list,
     parse_json_object,
 )
 from meshlab.incident.parse.parsers.shapes import LineShape
@@ -34,7 +35,6 @@ from meshlab.incident.parse.timestamps import (
     parse_slashed_timestamp,
     split_duration_unit,
 )
-from meshlab.model.snapshot import Health, system_record
 
 _CLASSIFIER = MessageClassifier("etcd.server")
 _CRASH = MessageClassification("crash", "critical")
@@ -186,11 +186,11 @@ class EtcdParser(LogParser):
                 _make_member_record(
                     normalize_member_id(entry.get("ID")),
                     str(entry.get("name", "")),
-                    ",".join(map(str, _get_list(entry, "peerURLs"))),
+                    ",".join(map(str, as_list(entry.get("peerURLs")))),
                     bool(entry.get("isLearner")),
                     "started" if entry.get("name") else "unstarted",
                 )
-                for entry in as_object_list(item["members"])
+                for entry in as_mappings(item["members"])
             ]
         if "alarms" in item and "header" in item:
             names = {"1": "NOSPACE", "2": "CORRUPT"}
@@ -199,7 +199,7 @@ class EtcdParser(LogParser):
                     str(entry.get("memberID", "")),
                     names.get(str(entry.get("alarm")), str(entry.get("alarm"))),
                 )
-                for entry in as_object_list(item["alarms"])
+                for entry in as_mappings(item["alarms"])
             ]
         return None
 
@@ -307,11 +307,6 @@ def _find_number_starts(text: str) -> tuple[int, ...] | None:
             if text[begin + 1].isdigit():
                 starts.append(begin)
     return tuple(starts)
-
-
-def _get_list(item: Item, key: str) -> list[Any]:
-    value = item.get(key)
-    return value if isinstance(value, list) else []
 
 
 def normalize_member_id(member: object) -> str:

@@ -8,9 +8,9 @@ from typing import Any, NamedTuple
 
 import orjson
 
+from meshlab.importers.snapshot import Record
 from meshlab.incident.parse.parsers.shapes import LineShape
 from meshlab.incident.parse.timestamps import ParsedTimestamp
-from meshlab.model.snapshot import Record
 
 Item = Mapping[str, Any]
 NO_FIELDS: Mapping[str, Any] = {}
@@ -93,11 +93,6 @@ def normalize_keys(value: object) -> dict[str, Any]:
     }
 
 
-def as_object_list(value: object) -> list[dict[str, Any]]:
-    """Return the dictionaries in a list, or an empty list for any other value."""
-    return [entry for entry in value if isinstance(entry, dict)] if isinstance(value, list) else []
-
-
 class LogParser:
     """Parses one family of formats. Each method returns None for input in another format.
 
@@ -107,7 +102,7 @@ class LogParser:
     name = ""
     """The display name, such as ``etcd``."""
 
-    def for_new_file(self) -> Reader:
+    def for_new_file(self) -> LogParser:
         """Return the parser to use for the next file. Stateful parsers return a new instance."""
         return self
 
@@ -132,7 +127,6 @@ class LogParser:
         return None
 
 
-Reader = LogParser
 LineParser = Callable[[str], LogRecord | None]
 
 

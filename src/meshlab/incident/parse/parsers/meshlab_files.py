@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from meshlab.incident.collect.observe.samples import FORMAT
-from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, Reader, as_mapping
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping
 from meshlab.incident.parse.parsers.sidero.machine import decode_xid_time, format_plain, make_machine_event
 from meshlab.incident.parse.timestamps import ParsedTimestamp
 
@@ -50,7 +50,7 @@ class MeshlabFileParser(LogParser):
         # The last result by (probe, component), and the last boot ID by ("boot", component).
         self._previous_results: dict[tuple[str, str], object] = {}
 
-    def for_new_file(self) -> Reader:
+    def for_new_file(self) -> LogParser:
         return MeshlabFileParser()
 
     def parse_item(self, item: Item) -> Iterable[LogRecord] | None:

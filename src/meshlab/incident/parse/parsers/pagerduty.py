@@ -7,19 +7,19 @@ which the field ``page`` joins.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import NamedTuple
 
+from meshlab.base.parsing import cells
+from meshlab.base.parsing.coercion import as_mappings
+from meshlab.base.parsing.table import CsvTable, TableRow, parse_table
 from meshlab.incident.parse.parsers.alerts import make_alert_record
-from meshlab.incident.parse.parsers.interface import Item, LogRecord, as_mapping, as_object_list
+from meshlab.incident.parse.parsers.interface import Item, LogRecord, as_mapping
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_iso_timestamp
 from meshlab.model import InputError
-from meshlab.model.parsing import cells
-from meshlab.model.parsing.table import CsvTable, TableRow, parse_table, raise_problems
 
 _STATE_BY_ACTION = {
-    **dict.fromkeys(("trigger", "triggered"), "firing"),
+    **dict.fromkeys(("trigger", "triggered", "reopen", "reopened"), "firing"),
     **dict.fromkeys(("acknowledge", "acknowledged"), "acknowledged"),
     **dict.fromkeys(("resolve", "resolved"), "resolved"),
 }
@@ -35,6 +35,7 @@ _COLUMNS = {
 _TITLE_COLUMNS = ("title", "description", "summary", "incident-title", "incident")
 _TRIGGER_PATTERN = re.compile("created|triggered", re.I)
 """Saves parsing a large table of metrics twice."""
+_MAX_ZONE_DIFFERENCE = timedelta(days=1)
 _SECONDS_BY_UNIT = {"": 1, "s": 1, "sec": 1, "seconds": 1, "min": 60, "minutes": 60}
 
 
@@ -65,14 +66,16 @@ def parse_page_payload(item: Item) -> list[LogRecord] | None:
     time = event.get("occurred_at") or event.get("created_on")
     if resource != "incident" or not incident or not time:
         return None
-    entry = next(iter(as_object_list(event.get("log_entries"))), event)
+    entry = next(iter(as_mappings(event.get("log_entries"))), event)
     return [_make_record(incident, action, time, str(as_mapping(entry.get("agent")).get("summary") or ""))]
 
 
 def read_page_table(text: str, file: str) -> CsvTable | None:
-    """Return a table if it is an export of incidents, and otherwise None."""
+    """Return a table if it is an export of incidents, and otherwise None. Its `skipped` lists what is invalid."""
     try:
-        table = parse_table(text, file, _COLUMNS) if _TRIGGER_PATTERN.search(text, 0, 8192) else None
+        table = (
+            parse_table(text, file, _COLUMNS, skipped=[]) if _TRIGGER_PATTERN.search(text, 0, 8192) else None
+        )
     except InputError:
         return None
     if table is None:
@@ -86,48 +89,55 @@ def read_page_table(text: str, file: str) -> CsvTable | None:
 
 
 def list_page_events(table: CsvTable) -> list[PageEvent]:
-    """Return the trigger, the acknowledgement and the resolution of each row, where it has them.
-
-    Raises
-    ------
-    InputError
-        A time or a duration is invalid.
-    """
+    """Return the trigger, the acknowledgement and the resolution of each row, where it has them."""
     states = dict.fromkeys(_STATE_BY_ACTION.values())
     is_day_first = cells.detect_day_first(row[state] for row in table.rows for state in states)
     events = []
-    problems = []
     for row in table.rows:
         title = next(filter(None, (row[column] for column in _TITLE_COLUMNS)), "")
-        incident = {"title": title, "id": f"{table.file}:{row.line}", "urgency": row["urgency"]}
         try:
-            for state, time, delay_s in _iter_times(table, row, is_day_first):
-                who = row["acknowledged-by"] if state == "acknowledged" else ""
-                events.append(
-                    PageEvent(row.line, time, delay_s, _make_page_record(incident, state, None, who))
-                )
+            trigger = cells.parse_written_date(row["firing"], is_day_first)
         except ValueError as error:
-            problems.append(table.problem(row, str(error)))
-    raise_problems(problems)
+            table.reject([table.problem(row, str(error))])
+            continue
+        # The same page has the same identity in a later export.
+        incident = {"title": title, "id": f"{row['id'] or title} {trigger}", "urgency": row["urgency"]}
+        reached_by_state: dict[str, tuple[datetime, float | None]] = {"firing": (trigger, None)}
+        for state in ("acknowledged", "resolved"):
+            try:
+                if reached := _read_time(table, row, state, trigger, is_day_first):
+                    reached_by_state[state] = reached
+            except ValueError as error:
+                table.reject([table.problem(row, str(error))])
+        offsets = [
+            time.replace(tzinfo=None) - trigger.replace(tzinfo=None) for time, _ in reached_by_state.values()
+        ]
+        if min(offsets) < -_MAX_ZONE_DIFFERENCE or max(offsets) > cells.MISTYPED_YEAR:
+            table.reject([table.problem(row, "its dates contradict each other")])
+            continue
+        for state, reached in reached_by_state.items():
+            who = row["acknowledged-by"] if state == "acknowledged" else ""
+            events.append(PageEvent(row.line, *reached, _make_page_record(incident, state, None, who)))
     return events
 
 
-def _iter_times(
-    table: CsvTable, row: TableRow, is_day_first: bool | None
-) -> Iterator[tuple[str, datetime, float | None]]:
-    """Yield each state that a row reached, with the `time` and `delay_s` of its `PageEvent`."""
-    created = cells.parse_written_date(row["firing"], is_day_first)
-    yield "firing", created, None
-    for state in ("acknowledged", "resolved"):
-        column = f"seconds-to-{state}"
-        if row[state].lower() not in cells.MISSING:
-            yield state, cells.parse_written_date(row[state], is_day_first), None
-        elif row[column].lower() not in cells.MISSING:
-            amount, unit = cells.parse_amount(row[column], table.decimal or ".")
-            unit = (unit or table.units.get(column, "")).lower().removeprefix("in ")
-            if unit not in _SECONDS_BY_UNIT:
-                raise ValueError(f"unknown unit {unit!r}; use seconds")
-            yield state, created, amount * _SECONDS_BY_UNIT[unit]
+def _read_time(
+    table: CsvTable, row: TableRow, state: str, trigger: datetime, is_day_first: bool | None
+) -> tuple[datetime, float | None] | None:
+    """Return the `time` and `delay_s` of a `PageEvent`, or None if the row did not reach that state."""
+    if row[state].lower() not in cells.MISSING:
+        return cells.parse_written_date(row[state], is_day_first), None
+    column = f"seconds-to-{state}"
+    if row[column].lower() in cells.MISSING:
+        for text in (row[state], row[column]):
+            if text.lower() not in cells.NO_SAMPLE:
+                raise ValueError(f"{text!r} does not say when the page was {state}")
+        return None
+    amount, unit = cells.parse_amount(row[column], table.decimal or ".")
+    unit = (unit or table.units.get(column, "")).lower().removeprefix("in ")
+    if unit not in _SECONDS_BY_UNIT:
+        raise ValueError(f"unknown unit {unit!r}; use seconds")
+    return trigger, amount * _SECONDS_BY_UNIT[unit]
 
 
 def _make_record(incident: Item, action: str, time: object, who: str = "") -> LogRecord:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 
+from meshlab.base.environment.plugins import PLUGIN_ERRORS, Plugin, load_plugins, require_type
+from meshlab.base.errors import MeshlabError
 from meshlab.incident.parse.parsers.classifier import normalize_level
 from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.model.environment.plugins import PLUGIN_ERRORS, Plugin, load_plugins, require_type
-from meshlab.model.errors import MeshlabError
 
 
 class PluginError(ValueError):

@@ -14,15 +14,16 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.parsing.coercion import as_mappings
+from meshlab.base.units import humanize_duration
 from meshlab.incident.parse.parsers.alerts import get_subject, make_alert_record, parse_alerts
 from meshlab.incident.parse.parsers.chains.metrics import parse_chain_series
-from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping, as_object_list
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping
 from meshlab.incident.parse.parsers.metric_shifts import PATH_LATENCY_METRICS, parse_shifts
 from meshlab.incident.parse.parsers.pagerduty import parse_page_payload
 from meshlab.incident.parse.shifts import select_finite
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_iso_timestamp
 from meshlab.model.tables.metrics import identify_metric
-from meshlab.model.units import humanize_duration
 
 if TYPE_CHECKING:
     import numpy as np
@@ -111,18 +112,16 @@ class PrometheusParser(LogParser):
             return (LogRecord(text, None, "error", "prometheus", fields={"error": item.get("error")}),)
         data = as_mapping(item.get("data") if item.get("status") == "success" else None)
         if isinstance(data.get("result"), list):
-            entries = drop_stale_seals(as_object_list(data["result"]))
+            entries = drop_stale_seals(as_mappings(data["result"]))
             return [record for entry in entries for record in _parse_series(entry)]
         if "activeTargets" in data:
-            return [_parse_target(entry) for entry in as_object_list(data["activeTargets"])]
+            return [_parse_target(entry) for entry in as_mappings(data["activeTargets"])]
         return None
 
     def _parse_received(self, item: Item) -> list[LogRecord]:
         """Parse a webhook payload that its receiver saved as a field, beside its headers or its time."""
         payload = as_mapping(item.get("body") or item.get("payload"))
-        entries = (
-            (payload, *as_object_list(payload.get("alerts") or payload.get("messages"))) if payload else ()
-        )
+        entries = (payload, *as_mappings(payload.get("alerts") or payload.get("messages"))) if payload else ()
         return [record for one in entries for record in parse_alerts(one) or parse_page_payload(one) or ()]
 
 

@@ -9,14 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from meshlab.base.parsing.coercion import as_number, as_string, as_strings
+from meshlab.importers.snapshot import Detail, Record
+from meshlab.importers.snapshot.kinds import SYSTEM_KINDS
+from meshlab.importers.snapshot.storage import parse_variants
 from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord
 from meshlab.incident.parse.parsers.kubernetes import events, objects
 from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.timestamps import ParsedTimestamp
-from meshlab.model.parsing.coercion import as_number, as_string, as_strings
-from meshlab.model.snapshot import Detail, Record
-from meshlab.model.snapshot.kinds import SYSTEM_KINDS
-from meshlab.model.snapshot.storage import parse_variants
 
 _RECORD_KEYS = {"kind", "file", "line", "detail", "data"}
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from meshlab.importers.snapshot import Record
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.model.snapshot import Record
 
 CHECK_KINDS = {
     "Node": "node",

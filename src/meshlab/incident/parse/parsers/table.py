@@ -7,7 +7,7 @@ from meshlab.incident.parse.parsers.commands.reader import CommandOutputParser
 from meshlab.incident.parse.parsers.containers import ContainerParser
 from meshlab.incident.parse.parsers.etcd import EtcdParser
 from meshlab.incident.parse.parsers.host import HostLogParser
-from meshlab.incident.parse.parsers.interface import Reader
+from meshlab.incident.parse.parsers.interface import LogParser
 from meshlab.incident.parse.parsers.kubernetes import KubernetesParser
 from meshlab.incident.parse.parsers.meshlab_files import MeshlabFileParser
 from meshlab.incident.parse.parsers.omni import OmniParser
@@ -19,7 +19,7 @@ from meshlab.model.profiles import CHAINS, import_chain_modules
 
 _CHAIN_MODULES = import_chain_modules("meshlab.incident.parse.parsers.chains")
 
-READERS: tuple[Reader, ...] = (
+READERS: tuple[LogParser, ...] = (
     *(module.PARSER for role, module in _CHAIN_MODULES.items() if CHAINS[role].parse_logs_first),
     EtcdParser(),
     VaultParser(),

@@ -14,6 +14,9 @@ from typing import Any
 
 import orjson
 
+from meshlab.base.units import GO_UNITS
+from meshlab.importers.snapshot import Health, system_record
+from meshlab.importers.snapshot.files.talos import PEER_DOWN_S
 from meshlab.incident.parse.parsers.classifier import (
     GENERIC_ERROR_CLASSIFIER,
     MessageClassifier,
@@ -42,9 +45,6 @@ from meshlab.incident.parse.timestamps import (
     parse_spelled_duration,
     parse_unix_timestamp,
 )
-from meshlab.model.snapshot import Health, system_record
-from meshlab.model.snapshot.files.talos import PEER_DOWN_S
-from meshlab.model.units import GO_UNITS
 
 _CLASSIFIER = MessageClassifier("talos.machined")
 # Captures the node, facility, priority, timestamp and message.

@@ -12,6 +12,8 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mappings
+from meshlab.importers.snapshot import Health, Record, system_record
 from meshlab.incident.parse.parsers.classifier import (
     GENERIC_ERROR_CLASSIFIER,
     UNCLASSIFIED,
@@ -25,7 +27,6 @@ from meshlab.incident.parse.parsers.interface import (
     Item,
     LogParser,
     LogRecord,
-    as_object_list,
     normalize_keys,
 )
 from meshlab.incident.parse.parsers.shapes import LineShape
@@ -37,7 +38,6 @@ from meshlab.incident.parse.timestamps import (
     parse_log_duration,
     parse_slashed_timestamp,
 )
-from meshlab.model.snapshot import Health, Record, system_record
 
 _CLASSIFIER = MessageClassifier("vault.server")
 _LOG_LINE_PATTERN = re.compile(
@@ -479,7 +479,7 @@ def _parse_raft_state(item: Item) -> Iterable[LogRecord] | None:
                 "leader" if entry.get("leader") else "follower",
                 bool(entry.get("voter")),
             )
-            for entry in as_object_list(config["servers"])
+            for entry in as_mappings(config["servers"])
         ]
     state = normalize_keys(data)
     return list(_parse_autopilot_state(state)) if "failuretolerance" in state and "healthy" in state else None

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from itertools import product
 from typing import Any
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.rank.simulation.candidates import NOTHING, Candidate, candidates
 from meshlab.incident.rank.simulation.hypotheses import (
     FaultSimulator,
@@ -40,8 +41,7 @@ from meshlab.incident.rank.simulation.window import (
 )
 from meshlab.model import Distribution, Interval, Timeline, Topology
 from meshlab.model.health.forks import judge_as_observed
-from meshlab.model.units import humanize_duration
-from meshlab.parameters import Parameters
+from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 MANUAL_UNSEAL_S = Distribution.lognormal(300.0, 1.5)

@@ -9,7 +9,7 @@ from meshlab.incident.rank.simulation.candidates import Candidate
 from meshlab.incident.rank.simulation.likelihood import SignRun
 from meshlab.incident.rank.simulation.visibility import VIEWS, SeriesByName, View, predict_observations
 from meshlab.model import Topology
-from meshlab.parameters import Parameters
+from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.run.run import simulate_with_parts
 from meshlab.simulate.scenario.scenario import Scenario
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from functools import cache
 from typing import TYPE_CHECKING
 
+from meshlab.base.parsing.table import read_table
 from meshlab.model import Machine, State, Topology
-from meshlab.model.parsing.table import read_table
 from meshlab.model.spec import data_file
 from meshlab.simulate.run.parts import index_parts
 

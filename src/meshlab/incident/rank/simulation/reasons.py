@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.rank.simulation.likelihood import Observations
 from meshlab.incident.rank.simulation.observation_model import SIGNS
 from meshlab.incident.rank.simulation.scores import Score
 from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.model import Interval
-from meshlab.model.units import humanize_duration
 
 MIN_PREDICTED_SHARE = 0.4
 """A symptom is predicted if this share of the replicates has it."""

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from statistics import median
 from typing import Any
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.collect.observe.timeline_builder import find_initial_leaders
 from meshlab.incident.impact.assessment import measure_service
 from meshlab.incident.impact.monitoring import list_probed_spans
@@ -15,10 +16,9 @@ from meshlab.incident.rank.simulation.explain import Cause
 from meshlab.incident.rank.simulation.visibility import VIEWS, SeriesByName, predict_observations
 from meshlab.incident.rank.simulation.window import merge_equal_states
 from meshlab.model import Estimate, State, Timeline, Topology
-from meshlab.model.units import humanize_duration
-from meshlab.parameters import Parameters
-from meshlab.simulate import Prediction, simulate
-from meshlab.simulate.run.run import simulate_with_parts
+from meshlab.simulate.parameters import Parameters
+from meshlab.simulate.run.prediction import Prediction
+from meshlab.simulate.run.run import simulate, simulate_with_parts
 from meshlab.simulate.scenario.scenario import Scenario
 from meshlab.simulate.tracks import Track
 

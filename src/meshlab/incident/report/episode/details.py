@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from meshlab.base.reporting.blocks import Block, Code, Fact, Figure, Section, Statement, Table
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.chains.replicas import read_intervals
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.detect.formatting import format_count, join_names, summarize_names
@@ -39,8 +41,6 @@ from meshlab.incident.report.from_logs.summary import (
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.incident.store.topology import collect_assumptions
-from meshlab.model.units import humanize_duration
-from meshlab.reporting.blocks import Block, Code, Fact, Figure, Section, Statement, Table
 
 MAX_ENTRIES = 15
 _TIMELINE = Figure(
@@ -303,7 +303,8 @@ def _describe_files(summary: Summary, impacts: Sequence[Impact]) -> Iterator[Blo
     if summary["silent"]:
         yield Statement(f"No timestamped log records for {join_names(summary['silent'])}.")
     yield from (
-        Statement(f"Not read: {file['path']} {file['why']}.") for file in list_unread_files(summary, impacts)
+        Statement(f"Skipped or incomplete: {file['path']} {file['why']}.")
+        for file in list_unread_files(summary, impacts)
     )
     for path, lines in summary["not_understood"].items():
         yield Statement(

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from meshlab.base.reporting.blocks import Statement
+from meshlab.base.units import humanize_duration
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.formatting import join_names, summarize_names
 from meshlab.incident.detect.interface import IncidentFinding
@@ -64,8 +66,6 @@ from meshlab.incident.report.savings import list_preventive_actions
 from meshlab.incident.report.team_clock import TeamClock
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.model.chains.states import ReplicaState
-from meshlab.model.units import humanize_duration
-from meshlab.reporting.blocks import Statement
 
 MAX_CONSEQUENCES = 3
 MAX_OBJECTS = 6

@@ -29,9 +29,9 @@ from meshlab.incident.report.from_logs.summary import (
 from meshlab.incident.report.response import EARLY_WARNING_S
 from meshlab.incident.report.timeline import MAX_EARLIER_CHANGES
 from meshlab.model.chains.states import ReplicaState
-from meshlab.simulate import Fault
 from meshlab.simulate.scenario.kinds.interface import format_target
 from meshlab.simulate.scenario.kinds.table import KINDS
+from meshlab.simulate.scenario.scenario import Fault
 
 BOOT_S = 120.0
 STATED_NOTES_S = 12 * 3600.0

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from meshlab.base.reporting.blocks import Section, Statement
+from meshlab.base.units import humanize_duration
 from meshlab.incident.collect.observe.margin import QuorumMargin, compute_quorum_margins
 from meshlab.incident.collect.observe.timeline_builder import SPARE_VOTERS_SERIES
 from meshlab.incident.detect.formatting import format_count
@@ -11,8 +13,6 @@ from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.incident.report.blocks import build_table
 from meshlab.incident.report.formatting import format_recording_time, format_uncertainty
 from meshlab.model import Interval, State, Timeline, Topology
-from meshlab.model.units import humanize_duration
-from meshlab.reporting.blocks import Section, Statement
 
 
 def list_probe_sections(topology: Topology, recording: Timeline) -> tuple[Section, ...]:

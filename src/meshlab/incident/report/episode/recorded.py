@@ -10,6 +10,8 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from meshlab.base.reporting.blocks import Section, Statement, Table
+from meshlab.base.units import humanize_duration
 from meshlab.incident.collect.observe.timeline_builder import get_overload_notes
 from meshlab.incident.episodes.selection import select, with_episodes
 from meshlab.incident.rank.simulation.explain import Explanation
@@ -22,8 +24,6 @@ from meshlab.incident.report.from_logs.content import citation
 from meshlab.incident.report.from_logs.summary import Summary, list_confirmed
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.model import Timeline
-from meshlab.model.units import humanize_duration
-from meshlab.reporting.blocks import Section, Statement, Table
 
 MAX_SIMULATED_CAUSES = 8
 MAX_LOGGED_CAUSES = 4

@@ -8,6 +8,8 @@ from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Any, NamedTuple
 
+from meshlab.base.reporting.blocks import Statement
+from meshlab.base.units import humanize_duration
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding, get_fault_definition
@@ -48,10 +50,9 @@ from meshlab.incident.store.topology import collect_assumptions
 from meshlab.model import State, Topology
 from meshlab.model.health.forks import judge_as_observed
 from meshlab.model.states import pick_worse_state
-from meshlab.model.units import humanize_duration
-from meshlab.parameters import Parameters
-from meshlab.reporting.blocks import Statement
-from meshlab.simulate import Prediction, simulate
+from meshlab.simulate.parameters import Parameters
+from meshlab.simulate.run.prediction import Prediction
+from meshlab.simulate.run.run import simulate
 
 MIN_SIMULATED_PROBABILITY = 0.5
 """The lowest probability at which a low-confidence cause is simulated."""

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from meshlab.importers.snapshot.files.captures import MIXED_CAPTURES
 from meshlab.incident.report.from_logs.content import Entry, excerpt
 from meshlab.incident.report.from_logs.summary import Summary, Times, seconds, selected
-from meshlab.model.snapshot.files.captures import MIXED_CAPTURES
 
 RECENT_S = 600.0
 MAX_TEXT_LENGTH = 200

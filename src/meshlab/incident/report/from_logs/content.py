@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.formatting import format_count, shorten_text, summarize_names
 from meshlab.incident.episodes.signs import find_failure_sign
 from meshlab.incident.parse.shifts import Shift
@@ -20,7 +21,6 @@ from meshlab.incident.report.from_logs.summary import (
     selected,
 )
 from meshlab.incident.report.log_lines import format_log_line
-from meshlab.model.units import humanize_duration
 
 MAX_QUOTE = 600
 MAX_PLOTTED_SERIES = 4

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from itertools import groupby
 from typing import NamedTuple
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.chains.outages import FAULT_BY_STATE
 from meshlab.incident.detect.formatting import format_time_of_day
@@ -13,7 +14,6 @@ from meshlab.incident.impact.chains import History, list_histories
 from meshlab.incident.report.from_logs.summary import Summary, Times, period
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.model.chains.states import StateInterval
-from meshlab.model.units import humanize_duration
 
 
 class ReplicaOutage(NamedTuple):

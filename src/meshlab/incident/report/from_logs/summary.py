@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
+from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.detect.formatting import (
     format_count,
@@ -18,14 +19,13 @@ from meshlab.incident.detect.formatting import (
 )
 from meshlab.incident.episodes.scope import CONTEXT_S as CONTEXT_S
 from meshlab.incident.episodes.scope import Summary as Summary
-from meshlab.incident.episodes.scope import in_scope as in_scope
+from meshlab.incident.episodes.scope import in_scope
 from meshlab.incident.episodes.scope import period as period
 from meshlab.incident.episodes.scope import seconds as seconds
 from meshlab.incident.episodes.scope import selected as selected
 from meshlab.incident.parse.parsers.fallback import extract_message
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.store.rows import EvidenceRow
-from meshlab.model.units import humanize_duration
 
 MIN_PROBABILITY = 0.02
 STATUS = {True: "resolved", False: "ongoing", None: "outcome unknown"}
@@ -199,11 +199,6 @@ def cause_line(cause: Summary, *, first: bool = False) -> str:
 def list_confirmed(ranking: Summary) -> list[Summary]:
     """Return the causes that the operator confirmed or wrote. They lead the ranking."""
     return [cause for cause in ranking["causes"] if cause.get("confidence") == CONFIRMED]
-
-
-def cause_lines(ranking: Summary) -> Iterator[str]:
-    """Describe each plausible cause in one line."""
-    return (cause_line(cause) for cause in ranking["causes"] if cause["probability"] >= MIN_PROBABILITY)
 
 
 def missing(known: Summary) -> Iterator[str]:

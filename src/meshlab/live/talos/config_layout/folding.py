@@ -14,8 +14,9 @@ from copy import deepcopy
 from dataclasses import dataclass
 from typing import Any
 
+from meshlab.base.parsing import PlainScalar
+from meshlab.base.parsing.coercion import as_list
 from meshlab.live.talos.config_layout.key_paths import read_path, write_path
-from meshlab.model.parsing import PlainScalar
 
 Document = dict[str, Any]
 
@@ -266,22 +267,17 @@ def _fold_irregular_fields(main: Document, document: Mapping[str, Any]) -> None:
                 write_path(main, "machine.install.diskSelector", selector)
 
 
-def _get_list(value: Any, path: str) -> list[Any]:
-    items = read_path(value, path)
-    return items if isinstance(items, list) else []
-
-
 def _iter_encryption_keys(document: Mapping[str, Any], provider: str) -> Iterator[Any]:
-    for resource in _get_list(document, "config.resources"):
-        for entry in _get_list(resource, "providers"):
-            for key in _get_list(entry, f"{provider}.keys"):
+    for resource in as_list(read_path(document, "config.resources")):
+        for entry in as_list(read_path(resource, "providers")):
+            for key in as_list(read_path(entry, f"{provider}.keys")):
                 yield read_path(key, "secret")
 
 
 def fold_kubernetes_cas(document: Mapping[str, Any]) -> Document:
     """Convert a `KubeAPIServerCAConfig` to `ca` and `acceptedCAs`. On a worker, the first accepted CA becomes `ca`."""
     issuing = read_path(document, "issuingCA.cert")
-    certificates = [*([issuing] if issuing else []), *_get_list(document, "acceptedCAs")]
+    certificates = [*([issuing] if issuing else []), *as_list(read_path(document, "acceptedCAs"))]
     entries = [{"crt": _encode_pem(certificate)} for certificate in certificates]
     if not entries:
         return {}

@@ -9,8 +9,8 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
+from meshlab.base.errors import MeshlabError
 from meshlab.live.talos.config_schema.keys import DOCUMENT_KINDS_SINCE_1_14
-from meshlab.model.errors import MeshlabError
 from meshlab.model.topology import Topology
 from meshlab.review.compatibility import format_version, load_compatibility_ranges, parse_version
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import Any, Literal
 from urllib.parse import urlsplit
 
+from meshlab.base.errors import MeshlabError
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos.config_layout.folding import CONTROL_PLANE_KINDS, iter_conflicts, list_replacing_kinds
@@ -16,7 +17,6 @@ from meshlab.live.talos.config_schema import keys, values
 from meshlab.live.talos.config_schema.minors import TalosMinor, explain_version_mismatch, get_minor
 from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.talos.settings import TALOS_VERSION
-from meshlab.model.errors import MeshlabError
 
 Mode = Literal["metal", "cloud"]
 

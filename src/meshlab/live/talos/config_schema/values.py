@@ -8,9 +8,9 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+from meshlab.base import units
 from meshlab.live.talos.config_layout.key_paths import read_path
 from meshlab.live.talos.config_schema import selector
-from meshlab.model import units
 
 ValueCheck = Callable[[Any], str]
 """Returns an error message, or an empty string for a valid value. It never quotes a possible secret."""

@@ -10,12 +10,12 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, WithJsonSchema, model_validator
 
+from meshlab.base.parsing import PlainScalar, parse_yaml_documents
 from meshlab.model.components.workload import MAX_EXTRA_PORTS, Arguments
-from meshlab.model.parsing import PlainScalar, parse_yaml_documents
 from meshlab.model.profiles.clients import find_snapshot_source
 from meshlab.model.profiles.options import OPTION_PATTERN, OptionValue, get_key
 from meshlab.model.spec.schemas.base import SpecModel
-from meshlab.model.spec.schemas.values import Duration, Prefix
+from meshlab.model.spec.schemas.values import Duration, Frequency, Prefix
 
 ARGUMENT_KEYS = ("args", "consensus-args")
 _DIGEST_LENGTHS = {"md5": 32, "sha256": 64}
@@ -156,16 +156,19 @@ class ProxySpec(SpecModel):
     )
     retries: Retries = Field(0, description="How often it sends a failed request to another replica.")
     health_check: Duration | None = Field(
-        None, description="Time between its checks of each replica, such as 2s; default: no checks."
+        None, description="Time between its checks of each replica; default: 2s."
     )
     monthly_cost: Annotated[float, Field(ge=0, le=1e9, strict=True, allow_inf_nan=False)] | None = Field(
         None, description="USD per month; default: the price table's."
+    )
+    outages: Frequency | None = Field(
+        None, description="How often it fails for all callers, such as 0.1/y; `0/y`: never. Default: 0.5/y."
     )
 
     @model_validator(mode="after")
     def _check_interval(self) -> ProxySpec:
         if self.health_check is not None and not 0.01 <= self.health_check <= 3600:
-            raise ValueError("`health-check` must be from 10ms to 1h; without the key, there are no checks")
+            raise ValueError("`health-check` must be from 10ms to 1h; without the key, it is 2s")
         return self
 
 
@@ -176,6 +179,10 @@ class ExposureSpec(SpecModel):
     )
     node_port: Annotated[int, Field(ge=30000, le=32758)] | None = Field(
         None, description="First of up to 10 consecutive node ports. Each chain has its own default."
+    )
+    beacon_api: bool = Field(
+        False,
+        description="Also expose the consensus client's Beacon API, which can include maintenance calls.",
     )
 
     @model_validator(mode="after")

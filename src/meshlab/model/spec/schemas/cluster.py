@@ -6,9 +6,11 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field, StringConstraints
 
+from meshlab.base.distribution import Distribution
 from meshlab.model.assumptions.observed import HARDWARE
 from meshlab.model.components import Medium
-from meshlab.model.distribution import Distribution
+from meshlab.model.releases import get_default_version
+from meshlab.model.spec.schemas.backups import BackupsSpec
 from meshlab.model.spec.schemas.base import Name, SpecModel
 from meshlab.model.spec.schemas.component import ComponentSpec
 from meshlab.model.spec.schemas.constraints import (
@@ -199,9 +201,9 @@ class OrchestratorSpec(ComponentSpec):
     endpoint: str = Field("", description="Omni URL.")
     hosted: Literal["saas", "self"] = Field("saas", description="SaaS or self-hosted.")
     disk_encryption: bool = Field(False, description="Omni holds the disk encryption keys.")
-    backup_every: Duration = Field(0.0, description="etcd backup interval, 1h to 24h; 0: no backups.")
+    backup_every: Duration = Field(3600.0, description="etcd backup interval, 1h to 24h; 0: no backups.")
     extensions: Extensions = Field((), description="Added to the top-level `extensions`.")
-    workers_at_once: int = Field(1, ge=1, description="Workers that Omni upgrades or configures in parallel.")
+    workers_at_once: int = Field(1, ge=1, description="Workers that a template sync changes in parallel.")
     monthly_cost: float = Field(0.0, ge=0, description="Subscription in USD per month.")
 
 
@@ -226,7 +228,7 @@ class RaftGroupSpec(ComponentSpec):
     quota: Size = Field(0.0, description="etcd database size limit; 0: the default, 2GiB.")
     database_size: Size = Field(0.0, description="Measured database size; 0: unknown.")
     backup_every: Duration = Field(
-        0.0, description="Without Omni: how often your own job backs up etcd. meshlab schedules nothing."
+        0.0, description="Without Omni and `backups`: how often your own job backs up etcd."
     )
     dead_server_after: Duration = Field(
         0.0, description="Time until Vault autopilot removes an unreachable voter; 0: never."
@@ -299,17 +301,23 @@ class DrawnEdgeSpec(SpecModel):
 
 
 class VersionsSpec(SpecModel):
-    talos: str = Field(default="v1.13.9", description="Talos version.")
-    kubernetes: str = Field(default="v1.36.3", description="Kubernetes version.")
+    talos: str = Field(
+        default=get_default_version("talos"),
+        description="Talos version. Without it, a running cluster keeps its own.",
+    )
+    kubernetes: str = Field(
+        default=get_default_version("kubernetes"),
+        description="Kubernetes version. Without it, a running cluster keeps its own.",
+    )
     cni: Literal["flannel", "cilium", "calico", "other", "none"] = Field(
         default="flannel", description="CNI plugin."
     )
     vault: Literal["openbao", "vault"] = Field(default="openbao", description="Vault implementation.")
     etcd: str = Field(default="", description="etcd version, if not the one bundled with Talos.")
     omni: str = Field(default="", description="Version of a self-hosted Omni, for reviews.")
-    flannel_policies: bool = Field(
-        default=False,
-        description="Enforce network policies with flannel (kube-network-policies; Talos 1.13+).",
+    flannel_policies: bool | None = Field(
+        default=None,
+        description="Enforce network policies with flannel (kube-network-policies). Default: on from Talos 1.13.",
     )
     images: ComponentImages = Field(
         default=(), description="Images by component, such as `etcd`; Kubernetes images take no tag."
@@ -381,6 +389,7 @@ class Spec(SpecModel):
         (), description="Security groups on EC2; elsewhere the Talos ingress firewall."
     )
     monitoring: MonitoringSpec | None = Field(None, description="Metrics and alerts for your Prometheus.")
+    backups: BackupsSpec | None = Field(None, description="The bucket for backups of Vault and etcd.")
     drawn: tuple[DrawnEdgeSpec, ...] = Field(
         (), description="Imported diagram arrows, for the design review."
     )
@@ -418,9 +427,3 @@ def json_schema() -> dict[str, Any]:
         "string",
     ]  # `parse` replaces a file name with its list.
     return schema
-
-
-if __name__ == "__main__":
-    import json
-
-    print(json.dumps(json_schema(), indent=2))

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pydantic import Field
 
+from meshlab.base.distribution import Distribution
 from meshlab.model.components import Reliability
-from meshlab.model.distribution import Distribution
 from meshlab.model.spec.schemas.base import AssumedValues, Name, SpecModel
 from meshlab.model.spec.schemas.values import (
     DurationDistribution,

@@ -6,7 +6,7 @@ import re
 
 from pydantic import Field, field_validator
 
-from meshlab.model.messages.sanitize import join_names
+from meshlab.base.messages.sanitize import join_names
 from meshlab.model.profiles import CHAINS
 from meshlab.model.spec.schemas.base import SpecModel
 from meshlab.model.spec.schemas.scheduling_values import LabelMap

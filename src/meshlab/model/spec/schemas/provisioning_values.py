@@ -23,7 +23,16 @@ _KUBERNETES_COMPONENTS = (
     "kube-scheduler",
     "kube-proxy",
 )
-_COMPONENTS = (*_KUBERNETES_COMPONENTS, "etcd", "coredns", "probe", "kms-plugin", "initial-data")
+_COMPONENTS = (
+    *_KUBERNETES_COMPONENTS,
+    "etcd",
+    "coredns",
+    "probe",
+    "kms-plugin",
+    "initial-data",
+    "backup",
+    "talosctl",
+)
 
 
 def _parse_patch(value: Any) -> str:

@@ -6,11 +6,11 @@ from typing import Annotated, Any
 
 from pydantic import BeforeValidator, Field, WithJsonSchema
 
+from meshlab.base.units import parse_kubernetes_quantity
 from meshlab.model.constraints import ContainerType, RequestRuleType
 from meshlab.model.spec.schemas.base import SpecModel
 from meshlab.model.spec.schemas.scheduling_values import Cores
 from meshlab.model.spec.schemas.values import Size
-from meshlab.model.units import parse_kubernetes_quantity
 
 
 def _validate_quantity(value: Any) -> str:

@@ -9,8 +9,8 @@ from typing import Annotated, Any
 
 from pydantic import BeforeValidator, WithJsonSchema
 
+from meshlab.base.units import parse_kubernetes_quantity
 from meshlab.model.constraints import Labels, parse_selector, parse_taint
-from meshlab.model.units import parse_kubernetes_quantity
 
 _LABEL_KEY_PATTERN = re.compile(r"[A-Za-z0-9][\w./-]{0,316}", re.ASCII)
 _BUILTIN_RESOURCE_KEYS = {

@@ -9,8 +9,8 @@ from typing import Annotated, Any
 
 from pydantic import BeforeValidator, WithJsonSchema
 
-from meshlab.model.distribution import Distribution
-from meshlab.model.units import EXAMPLES, Dimension, UnitError, parse_with_unit
+from meshlab.base.distribution import Distribution
+from meshlab.base.units import EXAMPLES, Dimension, UnitError, parse_with_unit
 
 _MAX_VALUES: dict[Dimension, tuple[float, str]] = {
     "duration": (10_000 * 31_557_600.0, "10,000 years"),

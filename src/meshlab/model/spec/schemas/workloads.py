@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from pydantic import Field, field_validator
 
 from meshlab.model.components import Controller
-from meshlab.model.components.workload import AbandonedRequests, Connections, Queueing
+from meshlab.model.components.workload import AbandonedRequests, Connections, Queueing, Survives
 from meshlab.model.constraints import VolumeType
 from meshlab.model.profiles import PROFILES
 from meshlab.model.profiles.table import list_node_modes
@@ -226,6 +226,9 @@ class WorkloadSpec(ApplicationSpec):
         None, description="Time that one replica needs for a request when it is idle, such as 2ms."
     )
     request_timeout: Duration | None = Field(None, description="How long a user waits for a response.")
+    survives: Survives | None = Field(
+        None, description="The largest single loss that the chain must carry; default: machine."
+    )
     max_load: Share | None = Field(
         None, description="Share of its limit that a replica may reach after any one loss; default: 80%."
     )

@@ -13,9 +13,9 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import combinations
 
-from meshlab.model.errors import Problem
-from meshlab.model.messages.sanitize import format_count
-from meshlab.model.messages.suggestions import suggest_names
+from meshlab.base.errors import Problem
+from meshlab.base.messages.sanitize import format_count
+from meshlab.base.messages.suggestions import suggest_names
 from meshlab.model.profiles import is_managed_role
 from meshlab.model.spec.build import default_link_name
 from meshlab.model.spec.schemas.cluster import LinkSpec, Spec
@@ -295,7 +295,7 @@ def check_addresses(spec: Spec) -> Iterator[SpecViolation]:
                     "",
                 )
         for key, cluster_cidr in (("pods", spec.networks.pods), ("services", spec.networks.services)):
-            if site.network and _cidrs_overlap(site.network, cluster_cidr):
+            if site.network and value_checks.cidrs_overlap(site.network, cluster_cidr):
                 yield SpecViolation(
                     ("sites", i, "network"),
                     f"{site.network} overlaps the {key} network {cluster_cidr}",
@@ -308,12 +308,6 @@ def _is_subnet(inner: str, outer: str) -> bool:
     inner_network = ipaddress.ip_network(inner)
     outer_network = ipaddress.ip_network(outer)
     return inner_network.version == outer_network.version and inner_network.subnet_of(outer_network)  # type: ignore[arg-type]
-
-
-def _cidrs_overlap(a: str, b: str) -> bool:
-    first = ipaddress.ip_network(a)
-    second = ipaddress.ip_network(b)
-    return first.version == second.version and first.overlaps(second)
 
 
 def check_raft_member_placement(spec: Spec) -> Iterator[SpecViolation]:

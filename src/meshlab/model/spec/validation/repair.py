@@ -11,8 +11,8 @@ import reprlib
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, get_args, get_origin
 
-from meshlab.model.errors import Problem
-from meshlab.model.messages.suggestions import suggest_names
+from meshlab.base.errors import Problem
+from meshlab.base.messages.suggestions import suggest_names
 from meshlab.model.spec.schemas.cluster import Spec
 from meshlab.model.spec.validation.placeholders import PlaceholderPaths
 from meshlab.model.spec.validation.source_map import KeyPath, YamlSourceMap

@@ -17,8 +17,6 @@ from meshlab.model.spec.schemas.cluster import Spec
 from meshlab.model.spec.validation.source_map import KeyPath
 from meshlab.model.spec.validation.violation import SpecViolation
 
-Network = ipaddress.IPv4Network | ipaddress.IPv6Network
-
 _VERSION_PATTERN = re.compile(r"v?\d{1,4}\.\d{1,4}\.\d{1,4}(?:[-+][0-9A-Za-z.-]{1,40})?")
 _AWS_REGION_PATTERN = re.compile(r"[a-z]{2,4}(?:-[a-z]+)+-\d{1,2}")
 _SCHEMES = ("https", "http", "grpc")
@@ -113,7 +111,7 @@ def check_distinct_locations(spec: Spec) -> Iterator[SpecViolation]:
                 )
             zone_by_id.setdefault(zone.zone_id, zone.name)
             for k, earlier_zone in enumerate(site.zones[:j]):
-                if zone.subnet and earlier_zone.subnet and _cidrs_overlap(zone.subnet, earlier_zone.subnet):
+                if zone.subnet and earlier_zone.subnet and cidrs_overlap(zone.subnet, earlier_zone.subnet):
                     yield SpecViolation(
                         (*path, "subnet"),
                         f"{zone.subnet} of {zone.name} overlaps {earlier_zone.subnet} of {earlier_zone.name}",
@@ -122,7 +120,7 @@ def check_distinct_locations(spec: Spec) -> Iterator[SpecViolation]:
                     )
                     break
         for other_index, other_site in enumerate(spec.sites[:i]):
-            if site.network and other_site.network and _cidrs_overlap(site.network, other_site.network):
+            if site.network and other_site.network and cidrs_overlap(site.network, other_site.network):
                 yield SpecViolation(
                     ("sites", i, "network"),
                     f"{site.network} of {site.name} overlaps {other_site.network} of {other_site.name}",
@@ -287,7 +285,8 @@ def _reject_explicit_zeros(model: SpecModel, path: KeyPath, *keys: str) -> Itera
             yield SpecViolation((*path, key), f"{key} is zero", "omit it if the value is unknown")
 
 
-def _cidrs_overlap(a: str, b: str) -> bool:
+def cidrs_overlap(a: str, b: str) -> bool:
+    """Return whether two networks share an address."""
     first = ipaddress.ip_network(a)
     second = ipaddress.ip_network(b)
     return first.version == second.version and first.overlaps(second)

@@ -10,9 +10,9 @@ import csv
 from collections import Counter
 from collections.abc import Collection, Iterator
 
+from meshlab.base.messages.suggestions import suggest_names
 from meshlab.model.constraints import TOPOLOGY_KEYS
 from meshlab.model.data_files import read_bundled_csv
-from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.platform.platform import WORKERS
 from meshlab.model.platform.profiles import NO_SOFTWARE, load_bundled_profiles
 from meshlab.model.profiles import CHAINS
@@ -39,6 +39,7 @@ CHAIN_KEYS = (
     "dns-outages",
     "service-time",
     "request-timeout",
+    "survives",
     "max-load",
     "max-latency",
     "daily-low",

@@ -21,6 +21,8 @@ _OTHER_GENERATED_COMMENTS = (
     "# Before a bring-up, replace the Omni endpoint, the Agave image, the addresses and the disks with your own.",
     "# a restarted pod unseals itself; outside EC2, or for --only workloads, use shamir",
     "# where kubectl and talosctl connect from",
+    "# an open release: none is known to have the fork of 2027-01-26",
+    "# The tag VERSION leaves a release open: none is known to have the network's next fork (docs/forks.md).",
 )
 
 

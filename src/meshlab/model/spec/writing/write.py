@@ -17,18 +17,18 @@ from dataclasses import fields, replace
 from functools import lru_cache
 from typing import Any
 
+from meshlab.base.distribution import Distribution
+from meshlab.base.units import UNITS, Dimension, parse_with_unit
 from meshlab.model import components
 from meshlab.model.assumptions.gaps import iter_gap_values
 from meshlab.model.components.offers import Offer
 from meshlab.model.components.settings import UsageFiles, UserGroup
-from meshlab.model.distribution import Distribution
 from meshlab.model.platform.profiles import PlatformProfile, get_base_profile
 from meshlab.model.spec.inline_patch import InlinePatch
 from meshlab.model.spec.talos_options import without_private_patches
 from meshlab.model.spec.writing.block_layout import NOT_READY_HINT, iter_block_lines
 from meshlab.model.spec.writing.compact import compact_lines
 from meshlab.model.topology import Topology, get_stated_components
-from meshlab.model.units import UNITS, Dimension, parse_with_unit
 
 _SECTIONS: dict[type[components.Component], str] = {
     components.Site: "sites",
@@ -68,6 +68,7 @@ _DURATION_FIELDS = {
     "grace_period",
     "snapshot_every",
     "backup_every",
+    "every",
     "eviction_delay",
     "startup",
     "failover",
@@ -112,6 +113,8 @@ def to_spec_dict(topology: Topology) -> dict[str, Any]:
             data[section] = entries[0] if section in _SINGLETON_SECTIONS else entries
     if topology.monitoring:
         data["monitoring"] = dump_fields(topology.monitoring)
+    if topology.backups:
+        data["backups"] = dump_fields(topology.backups)
     if topology.drawn:
         data["drawn"] = [dump_fields(edge) for edge in topology.drawn]
     if topology.users:
@@ -153,7 +156,7 @@ def _dump_input(item: Any) -> Any:
 
 
 def dump(topology: Topology, comments: Mapping[str, str] | None = None, *, compact: bool = False) -> str:
-    """Return the spec as YAML that `parse` reads back to exactly the same values.
+    """Return the spec as YAML that `parse` reads back to exactly the same values, also in a later release.
 
     Imported patches that may contain secrets are left out. Call `save_private_patches` first to keep them.
 
@@ -164,8 +167,8 @@ def dump(topology: Topology, comments: Mapping[str, str] | None = None, *, compa
     comments
         Text to put above top-level keys, by key.
     compact
-        Lay the spec out for hand editing: short values on one line, similar entries as YAML merges, and the Talos and
-        Kubernetes versions always given. Otherwise each value has its own line and each gap a comment at its field.
+        Lay the spec out for hand editing: short values on one line, similar entries as YAML merges. Otherwise each
+        value has its own line and each gap a comment at its field.
 
     Examples
     --------
@@ -173,20 +176,17 @@ def dump(topology: Topology, comments: Mapping[str, str] | None = None, *, compa
     >>> parse(dump(reference(), compact=True)).components == reference().components
     True
     """
-    data = to_saved_document(topology, pin_versions=compact)
+    data = to_saved_document(topology.keep_versions(topology.versions))
     layout = compact_lines if compact else iter_block_lines
     return "".join(f"{line}\n" for line in layout(data, _with_hints(topology, comments or {})))
 
 
-def to_saved_document(topology: Topology, *, pin_versions: bool) -> dict[str, Any]:
-    """Return the data that `dump` writes. `pin_versions` adds the Talos and Kubernetes versions even if default."""
+def to_saved_document(topology: Topology) -> dict[str, Any]:
+    """Return the data that `dump` writes."""
     data = to_spec_dict(without_private_patches(topology))
     _add_assumed_values(topology, data)
-    if pin_versions:
-        pinned_versions = {"talos": topology.versions.talos, "kubernetes": topology.versions.kubernetes}
-        head = {key: data[key] for key in ("meshlab", "name")}
-        data = {**head, "versions": pinned_versions | data.pop("versions", {}), **data}
-    return data
+    head = {key: data[key] for key in ("meshlab", "name", "versions") if key in data}
+    return head | data
 
 
 def _add_assumed_values(topology: Topology, data: dict[str, Any]) -> None:
@@ -264,7 +264,7 @@ def dump_fields(value: Any) -> dict[str, Any]:
     data: dict[str, Any] = {}
     trailing: dict[str, Any] = {}
     for field in fields(value):
-        if field.name == "assumed":  # `dump` writes the current values instead
+        if field.name in ("assumed", "stated_defaults"):  # These only decide what else is written.
             continue
         field_value = getattr(value, field.name)
         if field.name == "reliability":
@@ -288,8 +288,10 @@ def _has_other_default(value: Any, name: str) -> bool:
     """Return whether the loader's default for a field can differ from the dataclass's, so that it must be written.
 
     The loader takes an omitted volume type from the storage driver, if there is one. It takes omitted Raft timers from
-    the group's engine, whereas the dataclass has etcd's.
+    the group's engine, whereas the dataclass has etcd's. A running cluster keeps a version that is omitted.
     """
+    if isinstance(value, components.Versions):
+        return name in value.stated_defaults
     if name in ("volume", "type"):
         return bool(getattr(value, "storage_driver", "") or getattr(value, "driver", ""))
     return (
@@ -367,7 +369,7 @@ def dump_value(name: str, value: Any) -> Any:
         return _format_quantity(value, "size")
     if name in ("bandwidth", "network_rate"):
         return _format_quantity(value, "rate")
-    if name in ("planned_restarts", "software_faults", "bad_changes", "dns_outages", "provider_outages"):
+    if name in ("planned_restarts", "software_faults", "bad_changes") or name.endswith("outages"):
         return _format_frequency(value)
     if name in ("max_load", "daily_low"):
         return _format_share(value)

@@ -232,7 +232,7 @@ def _resolve_snapshot(snapshot: Path | None, store: EncryptedSnapshotStore) -> S
     """Validate the user's snapshot, and return how the restore finds it. Without one, the plan takes its own."""
     if snapshot is None:
         return SnapshotSource(saved_by="etcd/save")
-    is_stored = str(snapshot) in store.names()
+    is_stored = str(snapshot) in store
     if not is_stored and not snapshot.exists():
         available = [name for name in store.names() if name.startswith("etcd-")][-5:]
         hint = f"latest snapshots: {', '.join(available)}" if available else "take one with `--snapshot etcd`"

@@ -16,6 +16,7 @@ from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import build_plan
+from meshlab.provision.state.snapshot_store import is_scheduled
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.steps import POD_START_DURATION
 from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snapshot_store, read_chunks
@@ -102,7 +103,7 @@ def _resolve_snapshot(context: OperationContext, snapshot: Path) -> RestoreSourc
     from meshlab.live.vault.archive import NotASnapshot, verify_snapshot
 
     store = open_snapshot_store(context)
-    is_stored = str(snapshot) in store.names()
+    is_stored = str(snapshot) in store
     if not is_stored and not snapshot.is_file():
         available = [name for name in store.names() if name.startswith("vault-")][-5:]
         hint = f"saved snapshots: {', '.join(available)}" if available else "take one with `--snapshot vault`"
@@ -118,7 +119,7 @@ def _resolve_snapshot(context: OperationContext, snapshot: Path) -> RestoreSourc
         with snapshot.open("rb") as file:
             digest = hashlib.file_digest(file, "sha256").hexdigest()
         return RestoreSource(taken_at, file=str(snapshot), sha256=digest)
-    unseal_keys = keys.find_by_fingerprint(context.secret_store, keys.get_snapshot_fingerprint(snapshot.name))
+    unseal_keys = keys.find_snapshot_keys(context.secret_store, snapshot.name)
     if unseal_keys and not keys.is_seal_compatible(context.secret_store, unseal_keys):
         raise CannotPlan(f"cannot restore {snapshot}: it was taken under a different Vault seal")
     if not unseal_keys:
@@ -187,10 +188,11 @@ def _add_restore_steps(
         duration=VOTERS_DURATION,
         needs=unseal_steps,
     )
+    marker = "" if is_scheduled(source.name) else source.name
     builder.add(
         "vault/known",
-        VerifyVaultRestore(pods=pods, snapshot_name=source.name),
-        title="Verify that the snapshot was restored" if source.name else "Check which tokens Vault accepts",
+        VerifyVaultRestore(pods=pods, snapshot_name=marker),
+        title="Verify that the snapshot was restored" if marker else "Check which tokens Vault accepts",
         why="Warns if the root token is valid again, and reads back the marker of a snapshot that meshlab took.",
         duration=VAULT_CALL_DURATION,
         needs=[voters_ready],

@@ -32,6 +32,7 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan
 from meshlab.provision.state.connections import TALOS_SECRETS
+from meshlab.provision.systems import backups
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.ca_rollout import (
     RestartSystemPods,
@@ -158,6 +159,12 @@ def _add_steps(component: CaComponent, builder: PlanBuilder, observed: ObservedS
         last_steps = _add_phase(builder, component, phase, last_steps)
         if component == "kubernetes":
             last_steps = _add_pod_updates(builder, phase, last_steps, machine_by_pod)
+    if (
+        component == "talos"
+        and topology.backups
+        and backups.format_secret_step("etcd") in builder.completed_steps
+    ):
+        backups.add_secret_step(builder, "etcd", *last_steps)  # Its talosconfig is from the old CA.
 
 
 def get_rotated_component(plan: Plan) -> CaComponent | None:

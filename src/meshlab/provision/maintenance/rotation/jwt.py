@@ -18,11 +18,12 @@ from meshlab.provision.systems.chains.jwt_rotation import RestartChainPod, Rotat
 from meshlab.provision.systems.chains.membership import find_service, plan_services
 from meshlab.provision.systems.chains.operations import WaitForChainRpc
 from meshlab.provision.systems.chains.replica_steps import (
-    STARTUP_DURATIONS,
     STOP_DURATION,
     add_head_wait,
     describe_shortage,
-    estimate_time_to_head,
+    estimate_catch_up,
+    estimate_restart,
+    estimate_start,
     list_outage_effects,
     predict_outage,
 )
@@ -89,13 +90,13 @@ def add_restarts(
             WaitForChainRpc(pods={replica.pod_name: replica.machine}),
             title=f"Wait for {replica.name} to serve RPC again",
             why="The Ethereum node keeps its data and catches up on missed blocks.",
-            duration=STARTUP_DURATIONS[replica.role],
+            duration=estimate_start(builder.topology, service.main),
             needs=[last_step],
         )
         if any(
             later.is_ready and replica in deployed.list_spares(later) for later in replicas[position + 1 :]
         ):
-            duration = estimate_time_to_head(replica.role)
+            duration = estimate_catch_up(builder.topology, service.main)
             last_step = add_head_wait(builder, replica, duration, last_step, settles=True)
 
 
@@ -108,7 +109,7 @@ def _add_restart(
 ) -> str:
     pod = replica.pod_name
     is_down = len(spares) < service.needed
-    seconds = estimate_time_to_head(replica.role).for_target(builder.target).quantile(0.5)
+    seconds = estimate_restart(builder.topology, service.main).for_target(builder.target).quantile(0.5)
     restart = RestartChainPod(
         pod=pod,
         uid=replica.pod["metadata"]["uid"] if replica.pod else "none",

@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from zipfile import ZIP_DEFLATED, ZipFile
 
-from meshlab.provision.state.durable import make_folder, replace_durably
+from meshlab.base.folders.durable import make_folder, replace_durably
 from meshlab.provision.state.journal import BUSY_TIMEOUT_S, JournalDamaged
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace

@@ -11,11 +11,11 @@ from contextlib import closing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from meshlab.base.formats import check_format
+from meshlab.base.parsing import read_text
 from meshlab.live.secret import Secret
 from meshlab.live.state_location import PASSPHRASE_VARIABLE, StateLocation
 from meshlab.model import InputError, LiveError
-from meshlab.model.formats import check_format
-from meshlab.model.parsing import read_text
 from meshlab.provision.state.secret_store import check_new_passphrase, derive_key
 
 if TYPE_CHECKING:

@@ -9,14 +9,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
 
+from meshlab.base.folders.durable import replace_durably
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.parsing import read_json
 from meshlab.live.aws.bucket import Bucket, StoredObject
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.target import Target
 from meshlab.model import InputError
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.model.parsing import read_json
 from meshlab.provision.state.backups import keep_old_store
-from meshlab.provision.state.durable import replace_durably
 from meshlab.provision.state.journal import Fenced, JournalError
 from meshlab.provision.state.lease import exclude_runners, is_lock_held
 from meshlab.provision.state.revision import ForeignState, Revision, StaleState, fingerprint_entries

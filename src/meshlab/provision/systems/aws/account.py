@@ -6,6 +6,8 @@ import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from meshlab.live.target import Target
+from meshlab.model import Topology
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
@@ -65,6 +67,15 @@ def read_recorded_locations(journal: Journal) -> set[AwsLocation]:
         elif row.kind is RecordKind.NEVER_HAPPENED or row.data.get("reaction") in ("stop", "retry"):
             creating_steps.discard((row.run, row.step))  # The attempt is known to have had no effect.
     return {location_by_run[run] for run, _ in creating_steps if run in location_by_run}
+
+
+def require_spec_region(topology: Topology, target: Target) -> None:
+    """Refuse a real target in another region than the spec's, for which every price and delay was computed."""
+    if target.real and target.region and topology.aws_region not in ("", target.region):
+        raise CannotPlan(
+            f"the target {target.name} has the region {target.region}, but the spec's AWS site is in"
+            f" {topology.aws_region}: remove `region` from the target, or correct the site's `region`"
+        )
 
 
 def require_same_account(context: OperationContext) -> None:

@@ -10,11 +10,13 @@ from typing import Literal, NamedTuple, cast
 from meshlab.live.aws.objects import GroupRule
 from meshlab.model import EgressRule, Firewall, FirewallRule, Topology
 from meshlab.model.firewall.rules import (
+    find_firewalls,
     list_chain_nodes,
     list_exposure_rules,
     list_operator_rules,
     list_peer_rules,
     list_sources,
+    resolve_rules,
 )
 from meshlab.model.network.ranges import AddressSet, is_internet
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
@@ -83,8 +85,8 @@ def build_ingress_rules(builder: PlanBuilder) -> tuple[SecurityRule, ...]:
     Raises
     ------
     CannotPlan
-        There is no firewall in the spec, it opens 6443 or 50000 to the world, or it opens an exposed chain to
-        other sources.
+        There is no firewall in the spec, it opens 6443, 50000 or a port that another firewall closes to the world, or
+        it opens an exposed chain to other sources.
     """
     firewall = _require_firewall(builder)
     rules = [_convert_rule(builder.topology, firewall, rule, rule.sources) for rule in firewall.rules]
@@ -94,9 +96,24 @@ def build_ingress_rules(builder: PlanBuilder) -> tuple[SecurityRule, ...]:
             raise CannotPlan(
                 f"{firewall.name} opens {purpose} (tcp {port}) to the internet; allow only your operators' CIDRs"
             )
+    if not builder.report_only:
+        _require_stated_public_ports(builder, firewall)
     for rule in _list_missing_rules(builder, rules):
         rules.append(_convert_rule(builder.topology, firewall, rule, rule.sources))
     return tuple(rules)
+
+
+def _require_stated_public_ports(builder: PlanBuilder, shared: Firewall) -> None:
+    """All instances get the `shared` firewall, which must not expose a port that a machine's own firewalls close."""
+    topology = builder.topology
+    public = [rule for rule in resolve_rules(topology, [shared]) if is_internet(*rule.sources)]
+    for machine in builder.cloud_machines:
+        own = find_firewalls(topology, machine)
+        if own and (closed := ingress.find_blocked(public, resolve_rules(topology, own))):
+            raise CannotPlan(
+                f"{machine.name} would have {ingress.format_ports(closed)} open to the internet, because all EC2"
+                f" instances share the rules of {shared.name}. Narrow those rules, or list it in {shared.name}"
+            )
 
 
 def _list_missing_rules(builder: PlanBuilder, stated: Sequence[SecurityRule]) -> list[FirewallRule]:

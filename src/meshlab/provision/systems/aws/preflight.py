@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
@@ -31,6 +32,7 @@ from meshlab.provision.systems.aws.firewall import flatten_rules
 from meshlab.provision.systems.aws.launch_template import LaunchTemplate
 from meshlab.provision.systems.aws.security_group import SecurityGroupOperation
 from meshlab.provision.systems.aws.terraform import (
+    Attributes,
     Expression,
     TerraformConfig,
     escape_template,
@@ -57,6 +59,7 @@ _QUOTAS = {
     "rules": _Quota("vpc", "L-0EA8095F", "security group rules"),
 }
 """The service quotas that a bring-up can exhaust."""
+_ZONE_ID_FIX = "zone names differ between accounts: correct the name or remove `zone-id`"
 
 
 def run_aws_checks(context: OperationContext, builder: PlanBuilder) -> Iterator[CheckResult]:
@@ -178,7 +181,7 @@ class AwsPreflight(AwsWaitOperation):
         return Found({"account": account_id, "region": account.aws.region, **image})
 
     def add_terraform_blocks(self, config: TerraformConfig) -> None:
-        """Add the provider, and the query for the AMI that this step would resolve."""
+        """Add the provider, the query for the AMI that this step would resolve, and its check of the zone ids."""
         from meshlab.live.aws.compute import TALOS_AMI_OWNER_ID
 
         provider = {"source": "hashicorp/aws", "version": "~> 6.0"}
@@ -191,9 +194,21 @@ class AwsPreflight(AwsWaitOperation):
         )
         image = {"owners": [TALOS_AMI_OWNER_ID], "filter": {"name": "name", "values": [image_name]}}
         instance_type = {"instance_type": self.instance_type}
-        config.set_section(
-            "data", {"aws_ec2_instance_type": {"masters": instance_type}, "aws_ami": {"talos": image}}
-        )
+        data: Attributes = {"aws_ec2_instance_type": {"masters": instance_type}, "aws_ami": {"talos": image}}
+        for zone, zone_id in self.zone_ids.items():
+            if zone_id:
+                data.setdefault("aws_availability_zone", {})[zone] = _build_zone_check(zone, zone_id)
+        config.set_section("data", data)
+
+
+def _build_zone_check(zone: str, zone_id: str) -> Attributes:
+    """Return the data source that stops a Terraform plan in an account where the zone has another id."""
+    condition = Expression(f"${{self.zone_id == {escape_template(json.dumps(zone_id))}}}")
+    check = {
+        "condition": condition,
+        "error_message": f"{zone} does not have zone ID {zone_id}; {_ZONE_ID_FIX}.",
+    }
+    return {"name": zone, "lifecycle": {"postcondition": check}}
 
 
 @dataclass
@@ -286,9 +301,7 @@ class _AccountChecks:
                     f"{name} has zone ID {zone_ids[name]}, but the spec has {expected_id},"
                     f" which is {local_name} here"
                 )
-                problems[mismatch] = (
-                    "zone names differ between accounts: correct the name or remove `zone-id`"
-                )
+                problems[mismatch] = _ZONE_ID_FIX
             else:
                 problems |= {
                     f"{kind} is not offered in {name}": "choose another instance type or zone"

@@ -1,17 +1,17 @@
-"""Ask the cluster's bill what a step's resource costs. The prices and their rules are in `meshlab.planning.cost`."""
+"""Ask the cluster's bill what a step's resource costs. The prices and their rules are in `meshlab.capacity.cost`."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
+from meshlab.capacity.cost.aws import price_public_addresses
+from meshlab.capacity.cost.bill import price_instance
+from meshlab.capacity.cost.line import HOURS_PER_MONTH, BillLine, make_monthly_line
+from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.model import Estimate, Machine, Topology
 from meshlab.model.topology_cache import cache_per_topology
-from meshlab.planning.cost.aws import price_public_addresses
-from meshlab.planning.cost.bill import price_instance
-from meshlab.planning.cost.line import HOURS_PER_MONTH, BillLine, make_monthly_line
-from meshlab.planning.cost.price_sampling import PriceSampler
-from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 from meshlab.provision.plan.step import Cost
+from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
 
 _DECIMALS = 9
 """A plan's hash covers its costs, so they are rounded to remove the noise of floating-point sums."""

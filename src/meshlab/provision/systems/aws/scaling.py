@@ -271,7 +271,7 @@ class AutoScalingGroup(AwsOperation):
         self._wait_for_groups(context, lambda groups: not groups, f"{resource.id} is being deleted")
 
     def add_terraform_blocks(self, config: TerraformConfig) -> None:
-        """The group starts empty: the provider cannot attach an instance, so `meshlab apply` does."""
+        """The group starts empty: the provider cannot attach an instance, so the AWS CLI does."""
         tags = self.build_exported_tags(config)
         group = {
             "name": self.group_name,
@@ -286,10 +286,18 @@ class AutoScalingGroup(AwsOperation):
             ],
             "lifecycle": {"prevent_destroy": True},
         }
-        config.add_resource("aws_autoscaling_group", to_resource_name(self.machine), group)
-        config.export.differences.append(
-            f"Auto Scaling group {self.group_name} starts empty: attach its instance"
-        )
+        name = to_resource_name(self.machine)
+        config.add_resource("aws_autoscaling_group", name, group)
+        config.add_output(name, refer_to("aws_instance", name))
+        cli = f"aws --region={config.region} autoscaling"
+        option = f"--auto-scaling-group-name={self.group_name}"
+        config.export.commands += [
+            f"{cli} resume-processes {option} --scaling-processes=Launch",
+            f'{cli} attach-instances {option} --instance-ids="$(tofu output -raw {name})"',
+            f"while {cli} describe-auto-scaling-groups --auto-scaling-group-names={self.group_name} --output=text"
+            " --query='AutoScalingGroups[].Instances[].LifecycleState' | grep Pending; do sleep 5; done",
+            f"{cli} suspend-processes {option} --scaling-processes=Launch",
+        ]
 
     def _reject_unknown_members(self, context: OperationContext, members: Collection[str]) -> None:
         """Detaching an instance that meshlab did not launch would leave it running and billed."""

@@ -66,6 +66,9 @@ class TerraformConfig:
         """Set a top-level section other than the resources, such as ``provider``."""
         self.export.terraform[name] = _escape_templates(content)
 
+    def add_output(self, name: str, value: Expression) -> None:
+        self.export.terraform.setdefault("output", {})[name] = {"value": str(value)}
+
     def add_resource(self, kind: str, name: str, attributes: Attributes) -> None:
         """Add a resource, or raise `CannotPlan` if another one has its name."""
         resources = self.export.terraform.setdefault("resource", {}).setdefault(kind, {})

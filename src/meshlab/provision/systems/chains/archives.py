@@ -12,14 +12,15 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlsplit
 
+from meshlab.base.environment.clock import today
+from meshlab.base.units import humanize_bytes, humanize_duration
 from meshlab.live.initial_data import RemoteArchive, inspect_archive, inspect_snapshot
 from meshlab.model import Workload
 from meshlab.model.chains.recovery import ArchiveRestore, estimate_restore
 from meshlab.model.chains.settings import describe_other_mode
-from meshlab.model.environment.clock import today
 from meshlab.model.hardware.volume_layout import DATA_VOLUME
 from meshlab.model.profiles.clients import find_snapshot_source
-from meshlab.model.units import humanize_bytes, humanize_duration
+from meshlab.model.spec.logins import REFERENCE_PATTERN
 from meshlab.provision.manifests.initial_data import read_archive_url
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.data_loss import format_consent
@@ -56,6 +57,8 @@ class ReplicaArchive:
 
     def inspect(self) -> RemoteArchive:
         """Ask its server about it."""
+        if REFERENCE_PATTERN.search(self.url):
+            return RemoteArchive(error="only the pods have its login")
         if source := find_snapshot_source(self.url):
             return inspect_snapshot(source, self.url, self.mode)
         return inspect_archive(self.url)

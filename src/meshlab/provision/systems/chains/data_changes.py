@@ -17,9 +17,9 @@ from __future__ import annotations
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from meshlab.base.messages.sanitize import join_names
 from meshlab.model.chains.replicas import ChainReplica
 from meshlab.model.hardware.volume_layout import DATA_VOLUME
-from meshlab.model.messages.sanitize import join_names
 from meshlab.model.platform.chain_data import ChainData
 from meshlab.model.profiles.deployment import DATA_PATH, EXTRA_VOLUMES_PATH, ChainClient
 from meshlab.model.profiles.storage import ClientStorage

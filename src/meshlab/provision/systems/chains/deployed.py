@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from meshlab.base.parsing.coercion import dig
 from meshlab.model import MeshlabError, Workload
 from meshlab.model.chains.replicas import ChainReplica, list_replicas
-from meshlab.model.parsing.coercion import dig
-from meshlab.model.parsing.image_names import is_open_release
+from meshlab.model.image_names import is_open_release
 from meshlab.provision.manifests.gitops import is_exported
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
@@ -96,6 +96,16 @@ def load_deployed(builder: PlanBuilder, context: OperationContext) -> None:
 def is_live_plan(builder: PlanBuilder) -> bool:
     """Return whether the plan may make requests. An offline plan never calls `load_deployed`."""
     return bool(builder.cache.get(_LIVE_KEY))
+
+
+def is_new_replica(builder: PlanBuilder, name: str) -> bool:
+    """Return whether the plan creates a replica. An offline preview does not know, and is never applied."""
+    if (exported := get_exported(builder)) is not None:
+        return exported.get(name) is None
+    deployed = get_deployed(builder)
+    if deployed.read_error:
+        return f"kubernetes/{name}-statefulset" not in builder.completed_steps
+    return _LIVE_KEY in builder.cache and deployed.get(name) is None
 
 
 def require_deployed(builder: PlanBuilder, context: OperationContext) -> DeployedChains:

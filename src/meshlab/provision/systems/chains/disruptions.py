@@ -16,11 +16,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
+from meshlab.base.messages.sanitize import join_names
+from meshlab.base.parsing.coercion import dig
+from meshlab.base.units import parse_kubernetes_quantity
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.messages.sanitize import join_names
-from meshlab.model.parsing.coercion import dig
 from meshlab.model.platform.chain_names import get_pod_name
-from meshlab.model.units import parse_kubernetes_quantity
 from meshlab.provision.plan.data_loss import format_consent
 from meshlab.provision.plan.declaration import Declaration, ReplicaGuard, ServiceOutage
 from meshlab.provision.plan.destruction import Destroys
@@ -32,8 +32,9 @@ from meshlab.provision.systems.chains import dry_run
 from meshlab.provision.systems.chains.archives import ArchiveCheck, require_planned_archive
 from meshlab.provision.systems.chains.deployed import read_chains
 from meshlab.provision.systems.chains.head_watch import FreshBlocks
-from meshlab.provision.systems.chains.pods import PROXY_PERMISSIONS
+from meshlab.provision.systems.chains.pods import PROXY_PERMISSIONS, is_serving
 from meshlab.provision.systems.chains.running import READ_PERMISSIONS, DeployedReplica
+from meshlab.provision.systems.chains.stop_delay import LEAVE_PERMISSIONS, has_stop_delay, leave_service
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation, WaitOperation
 from meshlab.provision.systems.kubernetes.calls import is_condition_true, translate_kubernetes_errors
@@ -213,7 +214,7 @@ class ApplyReplica(ApplyManifest):
 
     def permissions(self) -> set[Permission]:
         dry_runs = dry_run.list_permissions(()) if self.step.declaration.erases else set()
-        return super().permissions() | GUARD_PERMISSIONS | dry_runs
+        return super().permissions() | GUARD_PERMISSIONS | LEAVE_PERMISSIONS | dry_runs
 
     def probe(self, context: OperationContext) -> Probe:
         probe = super().probe(context)
@@ -240,9 +241,10 @@ class ApplyReplica(ApplyManifest):
                 dry_run.require_accepted(self.step, context, (self.manifest,), replica.stateful_set)
             _require_capacity(self.step, context, self.manifest)
             wait_for_spares(self, context)
+            self._stop_pod_without_delay(context)
         result = super().perform(context)
         if replica.image_edits and replica.pod:
-            self._delete_edited_pod(context, replica.pod)
+            self._delete_pod(context, replica.pod)
 
         def check_replaced() -> Probe:
             current = read_chains(context).get(replica.name)
@@ -252,9 +254,20 @@ class ApplyReplica(ApplyManifest):
         _wait(self, context, check_replaced, context.target.timeouts.pods_running)
         return result
 
-    def _delete_edited_pod(self, context: OperationContext, edited: Pod) -> None:
+    def _stop_pod_without_delay(self, context: OperationContext) -> None:
+        """Delete a pod that has no stop delay once its spares take its requests.
+
+        This precedes the apply, whose wait for the controller would give the kubelet time to make the pod Ready again.
+        """
         pod = self._find_pod(context)
-        if pod and pod["metadata"]["uid"] == edited["metadata"]["uid"]:
+        has_spares = self.step.declaration.replica_guard.needed > 0
+        if pod and has_spares and is_serving(pod) and not has_stop_delay(pod):
+            leave_service(context, pod)
+            self._delete_pod(context, pod)
+
+    def _delete_pod(self, context: OperationContext, old: Pod) -> None:
+        pod = self._find_pod(context)
+        if pod and pod["metadata"]["uid"] == old["metadata"]["uid"]:
             with translate_kubernetes_errors(self.step.title):
                 context.connections.kubernetes.delete("v1", "Pod", pod["metadata"]["name"], NAMESPACE)
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Collection, Iterable
 
+from meshlab.base.messages.sanitize import join_names
 from meshlab.live.chains import ChainHead, read_head
-from meshlab.model.messages.sanitize import join_names
 from meshlab.model.platform.chain_service import get_max_head_age_s
 from meshlab.model.profiles import CHAINS
 from meshlab.provision.systems.chains.deployed import read_chains

@@ -18,13 +18,15 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from itertools import count
 
+from meshlab.base.parsing.coercion import dig
 from meshlab.model.chains.replicas import as_designed
 from meshlab.model.platform.chain_data import find_files_folder
 from meshlab.model.platform.chain_service import ChainService, group_workloads
 from meshlab.model.profiles.deployment import SERVICE_LABEL, WORKLOAD_LABEL
 from meshlab.provision.manifests.chains import NETWORK_LABEL
-from meshlab.provision.manifests.endpoints import ServiceSelection
-from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.manifests.endpoints import ALIAS_ANNOTATION, ServiceSelection
+from meshlab.provision.manifests.gitops import is_exported
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.systems.chains.deployed import get_deployed, get_exported, list_planned_replicas
 from meshlab.provision.systems.chains.running import DeployedChains, DeployedReplica
 
@@ -79,12 +81,27 @@ def _plan_exported_services(builder: PlanBuilder, earlier: DeployedChains) -> li
     for members in by_precedence:
         role_values = values.setdefault(members.service.role, {})
         role_values[members.service.name] = _choose_service_label(earlier, members, role_values.values())
+        _require_selected_pod(members, role_values[members.service.name])
     return [
         PlannedService(
             item.service, item.replicas, {SERVICE_LABEL: values[item.service.role][item.service.name]}
         )
         for item in matched
     ]
+
+
+def _require_selected_pod(planned: PlannedService, label: str) -> None:
+    """A plan relabels running pods before it changes a selector, but a controller cannot.
+
+    `operate.sh prepare` labels only the pods that have no such label.
+    """
+    labels = {replica.labels.get(SERVICE_LABEL, label) for replica in planned.existing}
+    if labels and label not in labels:
+        raise CannotPlan(
+            f"Service {planned.service.name} would select none of the replicas that run, because an export cannot move"
+            f" them to another Service. Restore the mode and `expose` of {planned.service.main.name}, and add a"
+            " workload on other machines"
+        )
 
 
 def _match_replicas(builder: PlanBuilder, deployed: DeployedChains) -> list[PlannedService]:
@@ -126,8 +143,8 @@ def list_lasting_copies(
             current = running.get(replica.name)
             if current is original or not replica.data.holds(original.data):
                 continue
-            if current and current.has_data and not current.data.holds(original.data):
-                continue  # A higher limit does not bring back what it has pruned.
+            if current and current.has_data and not current.gapless_data.holds(original.data):
+                continue
             if replica.name in awaited or (current and current.is_ready):
                 copies[replica.name] = replica.machine
     return copies
@@ -143,12 +160,34 @@ def _name_services(builder: PlanBuilder, deployed: DeployedChains) -> list[Chain
         if any(replica.machine in workload.machines for replica in deployed.list_members(workload.role))
     ]
     services = group_workloads(workloads, find_files_folder(builder.topology.origin), incumbents)
+    services = tuple(
+        replace(service, name=service.main.name)
+        if _would_mislead_callers(deployed, service, incumbents)
+        else service
+        for service in services
+    )
     main_names = {service.name for service in services}
     named = []
     for service in services:
         in_use = (name for name in service.workload_names if deployed.get_service(name))
         named.append(replace(service, aliases=tuple(sorted({*service.aliases, *in_use} - main_names))))
     return named
+
+
+def _would_mislead_callers(
+    deployed: DeployedChains, service: ChainService, incumbents: Collection[str]
+) -> bool:
+    """Return whether a Service would take over its role's name from another network.
+
+    Once that network has left, the name is free, but a Service with a name of its own still does not take it: the
+    callers of that network would get answers from another. An alias shows that the name was this Service's before.
+    """
+    if service.name != service.role or not set(incumbents).isdisjoint(service.workload_names):
+        return False
+    if holders := deployed.list_members(service.role):
+        return not any(replica.data.shares_network(service.data) for replica in holders)
+    own = deployed.get_service(service.main.name)
+    return bool(own) and dig(own, "metadata", "annotations", ALIAS_ANNOTATION) != service.role
 
 
 def _find_successor(
@@ -207,13 +246,20 @@ def _choose_service_label(deployed: DeployedChains, planned: PlannedService, tak
     """Return a value such as ``mainnet-full-1``.
 
     It names the data, so that no selector matches other data while the labels change. A value that the pods have is
-    kept, because a pod is out of its Service between its new label and the new selector.
+    kept, because a pod is out of its Service between its new label and the new selector. An exported Service
+    also keeps it when its mode changes, unless another Service's pods have it too.
     """
     data = planned.service.data
     prefix = f"{data.network_label}-{data.mode}-"
+    outsiders = [
+        item for item in deployed.replicas if item.role == data.role and item not in planned.existing
+    ]
+    others_values = {item.labels.get(SERVICE_LABEL) for item in outsiders}
     for replica in planned.existing:
         value = replica.labels.get(SERVICE_LABEL, "")
-        if value.startswith(prefix) and value not in taken:
+        is_alone_in_export = is_exported(replica.stateful_set) and value not in others_values
+        kept_prefix = f"{data.network_label}-" if is_alone_in_export else prefix
+        if value.startswith(kept_prefix) and value not in taken:
             return value
     used = {*taken, *(item.labels.get(SERVICE_LABEL) for item in deployed.replicas if item.role == data.role)}
     candidates = (f"{prefix}{number}" for number in count(1))

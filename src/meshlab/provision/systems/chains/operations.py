@@ -8,11 +8,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from meshlab.base.errors import LiveError
+from meshlab.base.units import humanize_duration
 from meshlab.live.chains import ChainHead, read_head
 from meshlab.live.initial_data import ArchiveDownload, read_download
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.errors import LiveError
-from meshlab.model.units import humanize_duration
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.chains.deployed import read_chains

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.parsing.coercion import dig
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.parsing.coercion import dig
 from meshlab.provision.systems.kubernetes.calls import is_condition_true
 from meshlab.provision.systems.kubernetes.waits import describe_scheduling_failure, get_pod_phase
 from meshlab.provision.systems.permissions import allow_kubernetes

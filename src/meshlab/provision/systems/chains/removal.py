@@ -29,6 +29,7 @@ from meshlab.provision.systems.chains.replica_steps import (
     require_copy,
 )
 from meshlab.provision.systems.chains.running import DeployedReplica, DeployedVolume
+from meshlab.provision.systems.chains.services import list_policies
 from meshlab.provision.systems.kubernetes.objects import ApplyManifest, refer_to
 from meshlab.provision.systems.kubernetes.steps import add_delete_step
 
@@ -157,7 +158,7 @@ def _add_shared_removals(builder: PlanBuilder, replica: DeployedReplica, *prereq
         objects.append(refer_to("v1", "Secret", secret.name.format(node=replica.name), NAMESPACE))
     if is_last:
         objects.append(refer_to("v1", "Service", role, NAMESPACE))
-        objects.append(refer_to("networking.k8s.io/v1", "NetworkPolicy", role, NAMESPACE))
+        objects += list_policies(builder, role)
     return [add_delete_step(builder, item, _REASON, *prerequisites) for item in objects]
 
 

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from meshlab.model import State
-from meshlab.model.chains.recovery import SyncTime
+from meshlab.model import State, Topology, Workload
+from meshlab.model.chains.recovery import SyncTime, estimate_recovery
 from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
 from meshlab.model.hardware.volume_layout import DATA_VOLUME
 from meshlab.model.platform.chain_names import get_pod_name
 from meshlab.model.platform.chain_service import ChainService
 from meshlab.model.profiles import CHAINS
-from meshlab.parameters import Parameters
 from meshlab.provision.manifests import chains, probe
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.data_loss import CHAIN_DATA, DataLoss, get_last_copy_name
@@ -24,21 +24,44 @@ from meshlab.provision.systems.chains.disruptions import EraseVolumes, Safeguard
 from meshlab.provision.systems.chains.operations import WaitForChainHead
 from meshlab.provision.systems.chains.running import DeployedReplica, DeployedVolume
 
-STARTUP_DURATIONS = {
+FIRST_START_DURATIONS = {
     name: StepDuration(profile.first_start, 0.6, profile.emulated_start) for name, profile in CHAINS.items()
 }
-"""By role, the time from applying the manifests to serving RPC. The initial sync takes days longer."""
+"""By role, the time until an empty replica answers RPC calls. Its first sync takes longer."""
 STOP_DURATION = StepDuration(30.0, 0.8, 1.0)
 ERASE_DURATION = StepDuration(60.0, 0.8, 1.0)
 SETTLE_S = 30.0
 """The TTL of a headless Service's DNS records. Until then, a client may know only the replica that is stopped next."""
+_NORMAL_P95 = 1.645
+"""The 95th percentile of the standard normal distribution."""
 
 
-def estimate_time_to_head(role: str, resync: SyncTime | None = None) -> StepDuration:
-    """Return how long a replica takes to reach the head: after a restart, or by a `resync` from an empty disk."""
-    profile = CHAINS[role]
-    seconds = resync or Parameters.defaults().distribution(f"{role}.warm-restart")
-    return StepDuration(seconds.quantile(0.5), 0.6, profile.emulated_start + profile.block_interval)
+def estimate_start(topology: Topology, workload: Workload) -> StepDuration:
+    """Return how long a replica that has its data takes to answer RPC calls."""
+    start_s = estimate_recovery(topology, workload).warm_restart.quantile(0.5)
+    return StepDuration(start_s, 0.6, CHAINS[workload.role].emulated_start)
+
+
+def estimate_restart(topology: Topology, workload: Workload) -> StepDuration:
+    """Return how long a restart takes a replica out of its Service: its start, and the catch-up."""
+    recovery, profile = estimate_recovery(topology, workload), CHAINS[workload.role]
+    # A replica that cannot catch up has no such time, and a step needs one. `review` reports that replica.
+    restart_s = min(recovery.compute_restart_s(), recovery.unattended.quantile(0.5))
+    return StepDuration(restart_s, 0.6, profile.emulated_start + profile.block_interval)
+
+
+def estimate_catch_up(topology: Topology, workload: Workload) -> StepDuration:
+    """Return the part of a restart that follows `estimate_start`."""
+    restart = estimate_restart(topology, workload)
+    catch_up_s = restart.median - estimate_start(topology, workload).median
+    return replace(restart, median=max(catch_up_s, CHAINS[workload.role].block_interval))
+
+
+def estimate_sync(role: str, sync: SyncTime) -> StepDuration:
+    """Return the duration of a sync from an empty disk, with the same median and 95th percentile."""
+    profile, median_s = CHAINS[role], sync.quantile(0.5)
+    sigma = math.log(sync.quantile(0.95) / median_s) / _NORMAL_P95 if median_s else 0.0
+    return StepDuration(median_s, sigma, profile.emulated_start + profile.block_interval)
 
 
 def add_head_wait(

@@ -14,17 +14,18 @@ Three hazards shape the order:
 
 from __future__ import annotations
 
+import json
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
+from meshlab.base.messages.sanitize import join_names
+from meshlab.base.parsing.coercion import dig
+from meshlab.base.units import humanize_duration
 from meshlab.model import State
 from meshlab.model.chains.recovery import ArchiveRestore, estimate_recovery
 from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
-from meshlab.model.messages.sanitize import join_names
-from meshlab.model.parsing.coercion import dig
 from meshlab.model.profiles.deployment import SERVICE_LABEL
-from meshlab.model.units import humanize_duration
 from meshlab.provision.manifests import chain_files, chains
 from meshlab.provision.manifests.vault import Manifest
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
@@ -39,16 +40,20 @@ from meshlab.provision.systems.chains.disruptions import ApplyReplica, LabelRepl
 from meshlab.provision.systems.chains.membership import PlannedService, list_lasting_copies
 from meshlab.provision.systems.chains.operations import WaitForChainRpc
 from meshlab.provision.systems.chains.replica_steps import (
-    STARTUP_DURATIONS,
+    FIRST_START_DURATIONS,
     add_head_wait,
     add_last_copy_loss,
     describe_shortage,
-    estimate_time_to_head,
+    estimate_catch_up,
+    estimate_restart,
+    estimate_start,
+    estimate_sync,
     list_outage_effects,
     predict_outage,
     require_copy,
 )
-from meshlab.provision.systems.chains.running import DeployedReplica
+from meshlab.provision.systems.chains.restart_reasons import describe_restart
+from meshlab.provision.systems.chains.running import EARLIER_LIMITS_ANNOTATION, DeployedReplica
 from meshlab.provision.systems.kubernetes.objects import ApplyManifest, find_manifest
 from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION, add_apply_step
 
@@ -65,13 +70,20 @@ class ReplicaChange:
     """Whether it is deployed on a machine that is down."""
 
     @classmethod
-    def build(cls, builder: PlanBuilder, replica: ChainReplica, planned: PlannedService) -> ReplicaChange:
+    def build(
+        cls, builder: PlanBuilder, replica: ChainReplica, planned: PlannedService, *, is_emptied: bool = False
+    ) -> ReplicaChange:
+        """`is_emptied` means that the plan erases all of the replica's data first."""
         manifest = chains.build_stateful_set(replica, planned.labels.get(SERVICE_LABEL, ""))
         deployed = get_deployed(builder).get(replica.name)
         if deployed:  # The claim template is immutable. Volumes grow through their own steps.
             [template] = manifest["spec"]["volumeClaimTemplates"]
             deployed_template = deployed.stateful_set["spec"]["volumeClaimTemplates"][0]
             template["spec"]["resources"] = deployed_template["spec"]["resources"]
+        if deployed and deployed.has_data and not is_emptied:
+            pod_annotations = manifest["spec"]["template"]["metadata"]["annotations"]
+            if limits := deployed.gapless_data.find_raised_limits(replica.data):
+                pod_annotations[EARLIER_LIMITS_ANNOTATION] = json.dumps(limits, sort_keys=True)
         is_absent = deployed is not None and replica.machine in get_deployed(builder).down_machines
         return cls(replica, manifest, deployed, planned, is_absent)
 
@@ -301,12 +313,12 @@ def _estimate_wait(
         return StepDuration(15.0, 0.5, 3.0)
     replica = change.replica
     if restore:  # The wait for RPC has included the download.
-        duration = estimate_time_to_head(replica.role)
+        duration = estimate_catch_up(builder.topology, replica.workload)
         return replace(duration, median=duration.median + restore.replay_s)
     if change.deployed:
-        return estimate_time_to_head(replica.role)
+        return estimate_catch_up(builder.topology, replica.workload)
     recovery = estimate_recovery(builder.topology, replica.workload, replica.machine)
-    return estimate_time_to_head(replica.role, recovery.unattended)
+    return estimate_sync(replica.role, recovery.unattended)
 
 
 def _add_apply_step(
@@ -361,7 +373,8 @@ def _predict_restart(
 ) -> tuple[ServiceOutage, str]:
     """Return the effect of a serving replica's restart on its Service, and a caution."""
     service = change.planned.service
-    seconds = _estimate_wait(builder, change).for_target(builder.target).quantile(0.5)
+    restart = estimate_restart(builder.topology, change.replica.workload)
+    seconds = restart.for_target(builder.target).quantile(0.5)
     duration = f"about {humanize_duration(seconds)}"
     if guard.needed >= service.needed:
         caution = ""
@@ -391,6 +404,8 @@ def _list_cautions(change: ReplicaChange) -> list[str]:
         cautions.append(
             f"{workload} joins Service {change.planned.service.name}, and answers its clients once it has synced"
         )
+    if change.deployed and change.changes_pod:
+        cautions.append(describe_restart(workload, change.deployed.stateful_set, change.manifest))
     if change.list_old_images():
         cautions.append(
             f"A newer {workload} client may migrate its database, which an older one may then be unable to open"
@@ -413,7 +428,9 @@ def _add_rpc_wait(
     caution: str,
 ) -> str:
     replica = change.replica
-    duration = STARTUP_DURATIONS[replica.role]
+    duration = FIRST_START_DURATIONS[replica.role]
+    if change.deployed:
+        duration = estimate_start(builder.topology, replica.workload)
     if restore:
         duration = replace(duration, median=duration.median + restore.download_s)
     wait = WaitForChainRpc(pods={replica.pod: replica.machine})

@@ -7,24 +7,25 @@ much history it keeps. "This state" is the local journal and secret store, which
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.parsing.coercion import dig
+from meshlab.base.units import parse_kubernetes_quantity
+from meshlab.importers.snapshot import Snapshot
 from meshlab.live.chains import get_chain_role, get_pinned_machine
 from meshlab.model import Workload
 from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.hardware.volume_layout import DATA_VOLUME
-from meshlab.model.parsing.coercion import dig
 from meshlab.model.platform.chain_data import ChainData, detect_mode, read_data
 from meshlab.model.platform.chain_names import get_pod_name, name_replicas
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.clients import compose
 from meshlab.model.profiles.deployment import MAINNET, ROLE_LABEL, WORKLOAD_LABEL, ChainClient
 from meshlab.model.profiles.options import parse_options
-from meshlab.model.snapshot import Snapshot
-from meshlab.model.units import parse_kubernetes_quantity
 from meshlab.provision.manifests import chain_files
 from meshlab.provision.manifests.chains import (
     CLIENTS_ANNOTATION,
@@ -42,6 +43,8 @@ if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi
 
 Object = Mapping[str, Any]
+EARLIER_LIMITS_ANNOTATION = "meshlab/earlier-limits"
+"""On a pod template, `ChainData.earlier_limits` as JSON. A resync removes it."""
 _NAMESPACED_KINDS = {
     "StatefulSet": "apps/v1",
     "Pod": "v1",
@@ -178,6 +181,13 @@ class DeployedReplica:
             return replace(data, mode=mode)
         return data
 
+    @cached_property
+    def gapless_data(self) -> ChainData:
+        """The part of its `data` that it surely has. A higher limit does not bring back what it has pruned."""
+        metadata = dig(self.stateful_set, "spec", "template", "metadata")
+        recorded = dig(metadata, "annotations", EARLIER_LIMITS_ANNOTATION)
+        return replace(self.data, earlier_limits=json.loads(recorded)) if recorded else self.data
+
     def to_workload(self) -> Workload:
         """Return a workload of this replica alone, for one that the spec no longer has."""
         fields: dict[str, Any] = {"chain_network": self.data.network, "mode": self.stated_mode}
@@ -278,7 +288,7 @@ class DeployedChains:
     def list_copies(self, replica: DeployedReplica) -> list[DeployedReplica]:
         """Return the replicas on other machines that hold a replica's data once they are synced."""
         others = (other for other in self.replicas if other.machine != replica.machine)
-        return [other for other in others if other.data.holds(replica.data)]
+        return [other for other in others if other.gapless_data.holds(replica.data)]
 
     def list_spares(self, replica: DeployedReplica) -> list[DeployedReplica]:
         """Return the replicas that answer a replica's requests while they are Ready."""

@@ -10,11 +10,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from ipaddress import ip_network
 
-from meshlab.model.chains.recovery import estimate_recovery
+from meshlab.base.messages.sanitize import join_names
+from meshlab.model import Topology
+from meshlab.model.chains.recovery import estimate_recovery, format_time_range
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.messages.sanitize import join_names
 from meshlab.model.platform.chain_service import EXTERNAL_SUFFIX, ChainService, list_sources
-from meshlab.model.units import humanize_duration
 from meshlab.provision.manifests import endpoints, policies
 from meshlab.provision.manifests.chains import build_labels
 from meshlab.provision.manifests.vault import Manifest
@@ -23,7 +23,7 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.chains.deployed import get_deployed
 from meshlab.provision.systems.chains.disruptions import LabelReplica
 from meshlab.provision.systems.chains.membership import PlannedService
-from meshlab.provision.systems.chains.replica_steps import estimate_time_to_head, predict_outage
+from meshlab.provision.systems.chains.replica_steps import estimate_sync, predict_outage
 from meshlab.provision.systems.ingress import ANYWHERE
 from meshlab.provision.systems.kubernetes.objects import ApplyManifest, diff_manifest, find_manifest, refer_to
 from meshlab.provision.systems.kubernetes.statefulset_rollout import find_lost_labels
@@ -40,9 +40,29 @@ def add_service_steps(builder: PlanBuilder, planned: PlannedService, *needs: str
     """Add the steps for a Service in the cluster and its policy, and return those that its pods must wait for."""
     service = planned.service
     steps = [_add_internal_service(builder, planned, name, *needs) for name in service.names]
-    policy = policies.build_service_policy(planned, _list_cluster_sources(builder))
+    policy = policies.build_service_policy(planned, _list_cluster_sources(builder.topology))
     reason = "Allows inbound API and peer traffic and blocks all other ports."
-    return [*steps, *add_network_policy_step(builder, service.main.name, policy, reason, *needs)]
+    policy_steps = add_network_policy_step(builder, service.main.name, policy, reason, *needs)
+    if policy and service.expose and _has_cilium_api(builder):
+        # Without the standard policy, this one would block all other callers.
+        manifest = policies.build_cilium_policy(planned, policy)
+        reason = "Allows the nodes and the API servers to call the chain's APIs."
+        name = f"{service.main.name}-cilium-policy"
+        policy_steps.append(add_apply_step(builder, name, manifest, reason, *policy_steps))
+    return [*steps, *policy_steps]
+
+
+def _has_cilium_api(builder: PlanBuilder) -> bool:
+    """The emulator's placeholder for Cilium has no custom resources, and matches nodes by their addresses."""
+    return builder.topology.versions.cni == "cilium" and builder.target.real
+
+
+def list_policies(builder: PlanBuilder, name: str) -> list[Manifest]:
+    """Return a reference to each policy that a Service of this name can have."""
+    kinds = [("networking.k8s.io/v1", "NetworkPolicy")]
+    if _has_cilium_api(builder):
+        kinds.append(policies.CILIUM_POLICY)
+    return [refer_to(api_version, kind, name, NAMESPACE) for api_version, kind in kinds]
 
 
 def _get_step_name(service: ChainService, name: str) -> str:
@@ -83,10 +103,10 @@ def _add_internal_service(builder: PlanBuilder, planned: PlannedService, name: s
     causes_outage = ready_count < service.needed and ready_count < ready_count_before
     if causes_outage:
         recovery = estimate_recovery(builder.topology, service.main)
-        time_to_head = estimate_time_to_head(service.role, recovery.unattended)
-        seconds = time_to_head.for_target(builder.target).quantile(0.5)
-        operation = replace(operation, machine=service.machines[0], outage=predict_outage(service, seconds))
-        caution += f". It is down until its replicas have synced, in about {humanize_duration(seconds)}"
+        sync_time = estimate_sync(service.role, recovery.unattended).for_target(builder.target)
+        outage = predict_outage(service, sync_time.quantile(0.5))
+        operation = replace(operation, machine=service.machines[0], outage=outage)
+        caution += f". It is down until its replicas have synced, in {format_time_range(sync_time)}"
     return builder.add(
         f"kubernetes/{_get_step_name(service, name)}-service",
         operation,
@@ -124,17 +144,15 @@ def exposes_chain(step: Step) -> bool:
     return endpoints.SOURCES_ANNOTATION in manifest["metadata"].get("annotations", {})
 
 
-def _list_cluster_sources(builder: PlanBuilder) -> list[str]:
-    """Return the ranges from which nodes, and so the API servers, reach a pod; none if a policy cannot name them.
+def _list_cluster_sources(topology: Topology) -> list[str]:
+    """Return the ranges from which nodes, and so the API servers, reach a pod.
 
-    Cilium never matches a node by its address. The spec of someone else's cluster need not have the control plane.
+    The spec of a managed cluster has no control-plane nodes. Its API servers call from the network of a site.
     """
-    topology = builder.topology
-    is_foreign = builder.only_workloads and "talos/etcd-voters" not in builder.completed_steps
-    if topology.versions.cni == "cilium" or is_foreign:
-        return []
-    addresses = (address for node in topology.machines for address in (node.address, *node.other_addresses))
-    return [topology.networks.pods, *(str(ip_network(address)) for address in addresses if address)]
+    ranges = [address for node in topology.machines for address in (node.address, *node.other_addresses)]
+    if not topology.control_plane:
+        ranges += [site.network for site in topology.sites]
+    return [topology.networks.pods, *(str(ip_network(text, strict=False)) for text in ranges if text)]
 
 
 def add_exposure_steps(builder: PlanBuilder, planned: PlannedService, *needs: str) -> list[str]:
@@ -193,14 +211,15 @@ def add_service_removals(builder: PlanBuilder, services: Sequence[ChainService])
             continue
         objects = [refer_to("v1", "Service", name, NAMESPACE)]
         if service["spec"].get("type") == "ClusterIP":
-            objects.append(refer_to("networking.k8s.io/v1", "NetworkPolicy", name, NAMESPACE))
+            objects += list_policies(builder, name)
         steps += [add_delete_step(builder, item, reason, API_READY_STEP) for item in objects]
     # The policy of an alias's earlier Service would go on admitting that Service's sources.
     for alias in (name for service in services for name in service.aliases if deployed.get_service(name)):
-        policy = refer_to("networking.k8s.io/v1", "NetworkPolicy", alias, NAMESPACE)
-        steps.append(
-            add_delete_step(builder, policy, "Its Service has one policy for all names.", API_READY_STEP)
-        )
+        reason = "Its Service has one policy for all names."
+        steps += [
+            add_delete_step(builder, policy, reason, API_READY_STEP)
+            for policy in list_policies(builder, alias)
+        ]
     return steps
 
 

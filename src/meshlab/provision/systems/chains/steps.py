@@ -11,12 +11,12 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 
+from meshlab.base.messages.sanitize import join_names
 from meshlab.model import Workload
 from meshlab.model.chains import files as chain_files
 from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
 from meshlab.model.chains.settings import UnsupportedChainSettings
 from meshlab.model.hardware.volume_layout import DATA_VOLUME
-from meshlab.model.messages.sanitize import join_names
 from meshlab.model.platform.chain_service import EXTERNAL_SUFFIX
 from meshlab.model.profiles import CHAINS
 from meshlab.provision.manifests import chains
@@ -26,6 +26,8 @@ from meshlab.provision.systems.chains.budgets import add_budget_removals, add_bu
 from meshlab.provision.systems.chains.deployed import get_deployed, list_planned_replicas
 from meshlab.provision.systems.chains.disruptions import ConfirmReplicas
 from meshlab.provision.systems.chains.existing_data import require_usable_data
+from meshlab.provision.systems.chains.first_pruning import require_safe_first_pruning
+from meshlab.provision.systems.chains.logins import add_logins_wait
 from meshlab.provision.systems.chains.membership import PlannedService, plan_services
 from meshlab.provision.systems.chains.rollout import ReplicaChange, add_rollout_steps
 from meshlab.provision.systems.chains.services import (
@@ -57,6 +59,7 @@ def add_chain_steps(builder: PlanBuilder) -> None:
         replicas = list_planned_replicas(builder, workload)
         require_deployable(workload, replicas)
         require_usable_data(builder, replicas)
+        require_safe_first_pruning(builder, replicas)
     _require_free_machines(builder, workloads)
     services = plan_services(builder)
     wanted = [planned.service for planned in services]
@@ -169,6 +172,7 @@ def _add_replica_steps(
         replica.name: [
             *shared_steps,
             *add_chain_secret_steps(builder, service.role, replica.name, namespace_step),
+            *add_logins_wait(builder, replica.name, chains.build_stateful_set(replica), namespace_step),
             *add_volume_steps(builder, replica, namespace_step, *confirmation),
         ]
         for replica in replicas

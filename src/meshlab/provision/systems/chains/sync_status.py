@@ -7,12 +7,12 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
+from meshlab.base.units import humanize_duration
 from meshlab.live.chains import ChainHead, read_head
 from meshlab.live.initial_data import ArchiveDownload
 from meshlab.model.chains.states import Reading, ReplicaState, derive_states
 from meshlab.model.platform.chain_service import get_max_head_age_s
 from meshlab.model.profiles import CHAINS
-from meshlab.model.units import humanize_duration
 
 if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi

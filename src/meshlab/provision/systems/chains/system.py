@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from meshlab.provision.plan.builder import PlanBuilder
-from meshlab.provision.systems.chains import disruptions, jwt_rotation, operations, verification
+from meshlab.provision.systems.chains import disruptions, jwt_rotation, logins, operations, verification
 from meshlab.provision.systems.chains.deployed import list_planned_replicas
 from meshlab.provision.systems.chains.steps import add_chain_steps
 from meshlab.provision.systems.interface import System
@@ -23,7 +23,12 @@ def _list_chain_nodes(builder: PlanBuilder) -> Any:
 
 SYSTEM = System(
     "chains",
-    operations=(*operations.OPERATIONS, *disruptions.OPERATIONS, *jwt_rotation.OPERATIONS),
+    operations=(
+        *operations.OPERATIONS,
+        *disruptions.OPERATIONS,
+        *jwt_rotation.OPERATIONS,
+        logins.LoginsPresent,
+    ),
     bring_up=add_chain_steps,
     checks=verification.CHECKS,
     build_expectations=_list_chain_nodes,

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from meshlab.base.units import humanize_bytes
 from meshlab.live.talos.resources import VOLUME_STATUS
 from meshlab.model import MeshlabError
 from meshlab.model.chains.replicas import NAMESPACE, ChainReplica, ReplicaVolume
 from meshlab.model.hardware.volume_layout import DATA_VOLUME
-from meshlab.model.units import humanize_bytes
 from meshlab.provision.manifests import chains, storage
 from meshlab.provision.plan.builder import MIB, CannotPlan, PlanBuilder
 from meshlab.provision.systems.chains.deployed import get_deployed, list_planned_replicas

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.model.parsing.image_names import is_always_pulled
+from meshlab.model.image_names import is_always_pulled
 
 KINDS_WITH_ADDITIONS = ("Secret", "PersistentVolumeClaim")
 """These keep every added field. A key of a Secret may have no other copy, and the spec of a claim is immutable."""

@@ -1,4 +1,4 @@
-"""Apply the alert rules, with one on the expiry of Vault's certificate.
+"""Apply the alert rules, with one that records the expiry of Vault's certificate.
 
 Neither Vault nor Prometheus has a metric for that date, so the rule contains it. It is read from the secret store when
 the step runs, because the same run may issue or renew the certificate.
@@ -10,7 +10,6 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from meshlab.model.alerts import build_certificate_group
-from meshlab.provision.manifests.vault import NAMESPACE
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.objects import ApplyManifest
@@ -36,7 +35,7 @@ class ApplyAlertRules(ApplyManifest):
         certificate = _find_certificate(context)
         if not certificate:
             return manifest
-        group = build_certificate_group(context.cluster, NAMESPACE, expiry(certificate))
+        group = build_certificate_group(context.cluster, f"{expiry(certificate).timestamp():.0f}")
         return manifest | {"spec": {"groups": [*manifest["spec"]["groups"], group]}}
 
     def probe(self, context: OperationContext) -> Probe:

@@ -7,11 +7,11 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
+from meshlab.base.parsing.coercion import dig
+from meshlab.importers.snapshot import Record, Snapshot
+from meshlab.importers.snapshot.health import replica_counts
 from meshlab.live.chains import get_chain_role, get_pinned_machine
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.parsing.coercion import dig
-from meshlab.model.snapshot import Record, Snapshot
-from meshlab.model.snapshot.health import replica_counts
 from meshlab.provision.systems.kubernetes.reading import is_static
 
 CONTROLLERS = ("ReplicaSet", "Deployment", "StatefulSet", "DaemonSet")

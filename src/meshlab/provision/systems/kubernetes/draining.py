@@ -7,15 +7,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from meshlab.model.snapshot import Record, Snapshot
-from meshlab.model.snapshot.records import Key
+from meshlab.importers.snapshot import Record, Snapshot
+from meshlab.importers.snapshot.records import Key
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
-from meshlab.provision.systems.kubernetes.reading import MIRROR_ANNOTATION as MIRROR_ANNOTATION
 from meshlab.provision.systems.kubernetes.reading import (
     find_node,
     get_read_permissions,

@@ -4,32 +4,28 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
+from meshlab.base.errors import InputError
 from meshlab.live.checks import CheckResult
 from meshlab.live.registry import ImageReference, RegistryError, fetch_architectures, is_loopback
-from meshlab.live.registry_auth import RegistryLogin, read_logins
-from meshlab.live.talos.config_schema.images import KUBERNETES_IMAGES, get_kubernetes_image
+from meshlab.live.registry_auth import (
+    RegistryLogin,
+    read_logins,
+)
 from meshlab.live.talos.config_schema.minors import (
-    COREDNS_IMAGE,
-    FLANNEL_IMAGE,
-    NETWORK_POLICY_IMAGE,
     get_bundled_tags,
-    get_default_installer,
 )
 from meshlab.live.target import Target
 from meshlab.model import Machine
-from meshlab.model.errors import InputError
-from meshlab.model.parsing.image_names import OPEN_TAG, is_open_release
-from meshlab.model.profiles.clients import get_deployment
-from meshlab.provision.manifests import initial_data, kms_plugin, probe
+from meshlab.model.image_names import OPEN_TAG, is_open_release
+from meshlab.provision.manifests import kms_plugin
 from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.talos.installer import spec_installer_image
-from meshlab.review.compatibility import format_version, parse_version
-from meshlab.review.upgrade.bundled_etcd import find_bundled_etcd
+from meshlab.provision.systems.talos.required_images import list_required_images, list_used_logins
 
 OFFLINE_VARIABLE = "MESHLAB_OFFLINE"
 PLACEHOLDER_CHECK = "image.placeholder"
@@ -42,6 +38,10 @@ _PLACEHOLDER_HOST_PATTERN = re.compile(
 _PLUGIN_FIX = (
     "Vault's pods must be able to pull it without a login; `versions.images.kms-plugin` can name a copy"
 )
+_UNUSED_LOGIN_ADVICE = (
+    "nodes get only those of the images and patches in the spec. Give other pods an imagePullSecret, or add them to"
+    " `workloads` with their `image`"
+)
 _FIXES = {
     "invalid": "set `image` in the spec to [HOST/]REPOSITORY:TAG",
     "not-found": "push the image, or correct its name or version in the spec",
@@ -50,49 +50,24 @@ _FIXES = {
 }
 
 
-def list_required_images(builder: PlanBuilder) -> dict[str, list[Machine]]:
-    """Return the images that a bring-up pulls, each with the machines that may run it."""
-    topology = builder.topology
-    versions = builder.topology.versions
-    machines_by_image: dict[str, list[Machine]] = {}
+def _check_logins(used: Sequence[str], unused: Sequence[str]) -> Iterator[CheckResult]:
+    if expiring := [host for host in used if ".dkr.ecr" in host or ".dkr-ecr" in host]:
+        detail = f"the password for {', '.join(expiring)} expires after 12 hours, and nodes cannot renew it"
+        yield CheckResult(
+            "image.credentials", "unknown", detail, "use a registry with long-lived pull tokens"
+        )
+    elif used:
+        yield CheckResult("image.credentials", "pass", f"every node gets logins for {', '.join(used)}")
+    if unused:
+        detail = f"no node gets the login for {', '.join(unused)}: {_UNUSED_LOGIN_ADVICE}"
+        yield CheckResult("image.unused-logins", "pass", detail)
 
-    def add(image: str, machines: Iterable[Machine]) -> None:
-        for machine in machines:
-            machines_by_image.setdefault(image, []).append(machine)
 
-    overrides = dict(versions.images)
-    for workload in topology.workloads:
-        containers = get_deployment(workload).containers if workload.is_blockchain else ()
-        images = [
-            container.select_image(workload.image, workload.consensus_image) for container in containers
-        ]
-        if workload.initial_data and not workload.initial_data.is_snapshot:
-            images.append(initial_data.get_image(versions))
-        for image in images or [workload.image]:
-            add(image, map(topology.machine, workload.machines))
-    for machine in topology.machines:
-        if builder.mode == "direct" and machine not in builder.cloud_machines:
-            add(spec_installer_image(topology, machine) or get_default_installer(versions.talos), [machine])
-    for name in KUBERNETES_IMAGES:
-        machines = topology.machines if name in ("kubelet", "kube-proxy") else topology.control_plane
-        add(get_kubernetes_image(name, versions.kubernetes, overrides), machines)
-    if "etcd" in overrides:
-        add(overrides["etcd"], topology.control_plane)
-    elif etcd := find_bundled_etcd(parse_version(versions.talos), topology):
-        add(f"registry.k8s.io/etcd:v{format_version(etcd)}", topology.control_plane)
-    if "coredns" in overrides:
-        add(overrides["coredns"], topology.machines)
-    enabled = {
-        COREDNS_IMAGE: "coredns" not in overrides,
-        FLANNEL_IMAGE: versions.cni == "flannel",
-        NETWORK_POLICY_IMAGE: versions.flannel_policies,
-    }
-    for repository, tag in get_bundled_tags(versions.talos).items():
-        if enabled.get(repository, True):
-            add(f"{repository}:{tag}", topology.machines)
-    if builder.target.real:
-        add(probe.get_image(versions), topology.machines)
-    return machines_by_image
+def describe_withdrawn_logins(plan: Plan) -> Iterator[str]:
+    """Say why running machines lose a registry's login, and how other pods can still pull from there."""
+    edits = (edit for edits in plan.edits.values() for edit in edits)
+    if any("RegistryAuthConfig" in edit.path and edit.desired is None for edit in edits):
+        yield f"the machines lose a registry's login: {_UNUSED_LOGIN_ADVICE}"
 
 
 def check_images(context: OperationContext, builder: PlanBuilder) -> list[CheckResult]:
@@ -105,15 +80,8 @@ def check_images(context: OperationContext, builder: PlanBuilder) -> list[CheckR
         logins = read_logins(target.registry_auth_file)
     except InputError as error:
         return [CheckResult("image.credentials", "fail", str(error), "correct the file")]
-    results = []
-    if expiring := [host for host in logins if ".dkr.ecr" in host or ".dkr-ecr" in host]:
-        detail = f"the password for {', '.join(expiring)} expires after 12 hours, and nodes cannot renew it"
-        fix = "use a registry with long-lived pull tokens"
-        results.append(CheckResult("image.credentials", "unknown", detail, fix))
-    elif logins:
-        results.append(
-            CheckResult("image.credentials", "pass", f"every node gets logins for {', '.join(logins)}")
-        )
+    used = list_used_logins(builder)
+    results = list(_check_logins(used, unused=[host for host in logins if host not in used]))
     images = list_required_images(builder)
     offline_reason = get_offline_reason(target)
     with ThreadPoolExecutor(8, "registry") as pool:

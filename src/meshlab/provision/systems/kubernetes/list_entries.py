@@ -7,9 +7,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from meshlab.base.masking.text import mask_argument, mask_arguments
+from meshlab.base.parsing.coercion import dig
 from meshlab.live.secret import MASK
-from meshlab.model.masking.text import mask_argument, mask_arguments
-from meshlab.model.parsing.coercion import dig
 
 ARGUMENT_LISTS = ("args", "command")
 _CONTAINER_LISTS = ("containers", "initContainers")

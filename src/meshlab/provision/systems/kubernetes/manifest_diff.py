@@ -29,9 +29,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from meshlab.base.parsing.coercion import dig
+from meshlab.base.units import parse_kubernetes_quantity
 from meshlab.live.secret import Secret
-from meshlab.model.parsing.coercion import dig
-from meshlab.model.units import parse_kubernetes_quantity
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.ownership import OWNER_ANNOTATION
 from meshlab.provision.systems.kubernetes.added_fields import KINDS_WITH_ADDITIONS, is_default, may_be_added

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model import LiveError
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.context import OperationContext

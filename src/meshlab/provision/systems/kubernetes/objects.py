@@ -11,11 +11,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, ClassVar
 
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.parsing.coercion import dig
 from meshlab.live import yaml_text
 from meshlab.live.chains import get_chain_role
 from meshlab.model import Topology
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.model.parsing.coercion import dig
 from meshlab.provision.manifests.gitops import is_exported, keep_template_sizes
 from meshlab.provision.plan.declaration import Declaration, Goal, ReplicaGuard, ServiceOutage
 from meshlab.provision.plan.destruction import Destroys

@@ -13,6 +13,7 @@ from meshlab.provision.manifests import probe
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import VerificationResult
+from meshlab.provision.systems.kubernetes.network_policies import is_enforcement_assumed
 from meshlab.provision.systems.kubernetes.pod_failures import Pod
 from meshlab.provision.systems.kubernetes.redaction import redact
 from meshlab.provision.systems.talos.manifest_sync import format_sync_command
@@ -56,7 +57,7 @@ class ExpectedPodNetwork:
             mtu=0 if versions.cni == "cilium" else topology.networks.pod_mtu,
             max_mtu=max_mtu,
             mtu_limitation=versions.pod_mtu_limitation,
-            enforces_policies=versions.enforces_network_policies,
+            enforces_policies=versions.enforces_network_policies and not is_enforcement_assumed(builder),
             sync_command=sync_command,
         )
 

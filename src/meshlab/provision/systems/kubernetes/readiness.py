@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from dataclasses import asdict, dataclass, replace
 
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.importers.snapshot import Record, Snapshot
 from meshlab.live.talos.resources import MACHINE_STATUS
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.model.snapshot import Record, Snapshot
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.context import OperationContext

@@ -5,8 +5,8 @@ An object kind that could not be listed fails the step instead of appearing empt
 
 from __future__ import annotations
 
-from meshlab.model.snapshot import Coverage, Outcome, Record, Snapshot
-from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
+from meshlab.importers.snapshot import Coverage, Outcome, Record, Snapshot
+from meshlab.importers.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.outcome import StepFailed

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 
+from meshlab.base.errors import InputError
 from meshlab.live.registry_auth import read_logins
 from meshlab.live.secret import MASK
-from meshlab.model.errors import InputError
 from meshlab.provision.systems.context import OperationContext
 
 _CONTROL_CHARACTER_PATTERN = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
@@ -18,7 +18,7 @@ _MIN_SECRET_LENGTH = 16
 
 def redact(context: OperationContext, text: str) -> str:
     """Return a text without control characters, the cluster's own secrets, or anything shaped like a secret."""
-    from meshlab.model.masking.text import mask_text
+    from meshlab.base.masking.text import mask_text
 
     text = _CONTROL_CHARACTER_PATTERN.sub("", text)
     # Longest first, because one secret may contain another.

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.parsing.coercion import dig
 from meshlab.live.talos.resources import (
     KUBELET_SPEC,
     NODENAME,
@@ -20,7 +21,6 @@ from meshlab.live.talos.resources import (
     STATIC_POD_STATUS,
     Resource,
 )
-from meshlab.model.parsing.coercion import dig
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation

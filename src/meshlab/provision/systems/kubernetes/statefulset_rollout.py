@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model.parsing.coercion import dig
+from meshlab.base.parsing.coercion import dig
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.systems.kubernetes.calls import is_condition_true
 from meshlab.provision.systems.kubernetes.field_owners import FieldOwners

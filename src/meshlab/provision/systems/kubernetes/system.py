@@ -9,9 +9,11 @@ from meshlab.provision.systems.kubernetes import (
     alert_rules,
     ca_rollout,
     draining,
+    flannel,
     load_balancers,
     namespaces,
     objects,
+    omni_turns,
     readiness,
     restarts,
     secrets,
@@ -27,7 +29,7 @@ def _build_expectations(builder: PlanBuilder) -> dict[str, str]:
     versions = builder.topology.versions
     expectations = {"version": versions.kubernetes}
     sync_command = format_sync_command(builder.topology, builder.mode)
-    if versions.flannel_policies:
+    if versions.uses_flannel_policies:
         expectations["flannel_sync_command"] = sync_command
     if has_peers_behind_flannel(builder.topology):
         expectations["source_ports_sync_command"] = sync_command
@@ -44,9 +46,11 @@ SYSTEM = System(
         *secrets.OPERATIONS,
         *load_balancers.OPERATIONS,
         *draining.OPERATIONS,
+        *flannel.OPERATIONS,
         *readiness.OPERATIONS,
         *restarts.OPERATIONS,
         *upgrading.OPERATIONS,
+        *omni_turns.OPERATIONS,
         *ca_rollout.OPERATIONS,
     ),
     bring_up=add_kubernetes_steps,

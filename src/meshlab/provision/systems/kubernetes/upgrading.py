@@ -107,22 +107,29 @@ class UpgradeComponent(ImageVersion, _ComponentOperation):
         if self.program == KUBE_PROXY:
             return self._proxy.probe(context)
         if self.program == "kubelet":
-            with translate_kubernetes_errors(self.step.title):
-                node_object = context.connections.kubernetes.get("v1", "Node", self.node)
-            running_version = str(node_object["status"]["nodeInfo"]["kubeletVersion"])
-            is_ready = is_condition_true(node_object, "Ready")
-        else:
-            with (
-                translate_talos_errors(self.step.title),
-                self.connect(context, timeout_s=PROBE_TIMEOUT_S) as client,
-            ):
-                running_version = read_static_pod_versions(client).get(self.program, "")
-            is_ready = True  # Only Ready pods are read.
+            return check_kubelet_version(context, self.node, self.version, self.step.title)
+        with (
+            translate_talos_errors(self.step.title),
+            self.connect(context, timeout_s=PROBE_TIMEOUT_S) as client,
+        ):
+            running_version = read_static_pod_versions(client).get(
+                self.program, ""
+            )  # Only Ready pods are read.
         if running_version != self.version:
             return Absent(f"{self.program} on {self.node} is {running_version or 'not running'}")
-        if not is_ready:
-            return Absent(f"{self.program} {running_version} on {self.node} is not ready yet")
         return Found({"version": running_version})
+
+
+def check_kubelet_version(context: OperationContext, node: str, version: str, action: str) -> Probe:
+    """Check that a Node is Ready with this version of the kubelet."""
+    with translate_kubernetes_errors(action):
+        node_object = context.connections.kubernetes.get("v1", "Node", node)
+    running_version = str(node_object["status"]["nodeInfo"]["kubeletVersion"])
+    if running_version != version:
+        return Absent(f"kubelet on {node} is {running_version or 'not running'}")
+    if not is_condition_true(node_object, "Ready"):
+        return Absent(f"kubelet {running_version} on {node} is not ready yet")
+    return Found({"version": running_version})
 
 
 @dataclass(kw_only=True)

@@ -15,6 +15,7 @@ from meshlab.provision.systems.kubernetes.calls import (
     is_rolled_out,
     translate_kubernetes_errors,
 )
+from meshlab.provision.systems.kubernetes.flannel import POLICY_CONTAINER, list_features
 from meshlab.provision.systems.kubernetes.pod_failures import (
     SYSTEM_NAMESPACE,
     describe_failure,
@@ -25,8 +26,6 @@ from meshlab.provision.systems.kubernetes.waits import describe_scheduling_failu
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 
 _LEADER_LEASES = ("kube-scheduler", "kube-controller-manager")
-_POLICY_CONTAINER = "kube-network-policies"
-FLANNEL_POLICIES_CHECK = f"flannel runs {_POLICY_CONTAINER}"
 _MAX_LISTED_PODS = 10
 
 
@@ -153,41 +152,30 @@ def _measure_system_pods(context: OperationContext) -> _Measurement:
 def check_flannel_policies(
     context: OperationContext, subject: VerificationSubject
 ) -> Iterator[VerificationResult]:
-    """With `flannel-policies`, flannel runs the container that enforces them."""
-
-    def measure() -> _Measurement:
-        for daemon_set in context.connections.kubernetes.list("apps/v1", "DaemonSet", SYSTEM_NAMESPACE):
-            containers = daemon_set["spec"]["template"]["spec"]["containers"]
-            if any(item["name"] == _POLICY_CONTAINER for item in containers):
-                return _Measurement(f"in DaemonSet {daemon_set['metadata']['name']}", holds=True)
-        return _Measurement("no NetworkPolicy is enforced until a manifest sync", holds=False)
-
-    if command := subject.expectations["kubernetes"].get("flannel_sync_command"):
-        yield _check_after_sync(FLANNEL_POLICIES_CHECK, measure, command)
+    """flannel runs the container that enforces NetworkPolicies."""
+    if subject.expectations["kubernetes"].get("flannel_sync_command"):
+        measure = partial(_measure_flannel, context, POLICY_CONTAINER, "no NetworkPolicy is enforced")
+        yield _check_if_permitted(f"flannel runs {POLICY_CONTAINER}", measure)
 
 
 def check_flannel_source_ports(
     context: OperationContext, subject: VerificationSubject
 ) -> Iterator[VerificationResult]:
     """flannel keeps the source ports of chain nodes."""
-
-    def measure() -> _Measurement:
-        for daemon_set in context.connections.kubernetes.list("apps/v1", "DaemonSet", SYSTEM_NAMESPACE):
-            containers = daemon_set["spec"]["template"]["spec"]["containers"]
-            if any(FLANNEL_SOURCE_PORTS_FLAG in (item.get("args") or ()) for item in containers):
-                return _Measurement(f"in DaemonSet {daemon_set['metadata']['name']}", holds=True)
-        return _Measurement("chain nodes get few inbound peers until a manifest sync", holds=False)
-
     if command := subject.expectations["kubernetes"].get("source_ports_sync_command"):
-        yield _check_after_sync("flannel keeps source ports", measure, command)
+        problem = "chain nodes get few inbound peers"
+        measure = partial(_measure_flannel, context, FLANNEL_SOURCE_PORTS_FLAG, problem)
+        result = _check_if_permitted("flannel keeps source ports", measure)
+        if result.status == "failed":
+            result = VerificationResult.pending(result.claim, result.measured, command)
+        yield result
 
 
-def _check_after_sync(check: str, measure: Callable[[], _Measurement], command: str) -> VerificationResult:
-    """Check a setting that reaches a running cluster only when the user syncs the manifests."""
-    result = _check_if_permitted(check, measure)
-    if result.status == "failed":
-        return VerificationResult.pending(check, result.measured, command)
-    return result
+def _measure_flannel(context: OperationContext, feature: str, problem: str) -> _Measurement:
+    for daemon_set in context.connections.kubernetes.list("apps/v1", "DaemonSet", SYSTEM_NAMESPACE):
+        if feature in list_features(daemon_set):
+            return _Measurement(f"in DaemonSet {daemon_set['metadata']['name']}", holds=True)
+    return _Measurement(f"{problem}: `apply` updates flannel once every node is Ready", holds=False)
 
 
 def _check_if_permitted(check: str, measure: Callable[[], _Measurement]) -> VerificationResult:

@@ -12,7 +12,8 @@ if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
 
 _STORE_HINT = "give Omni a backup store (Settings > Backups)"
-ENABLE_BACKUPS_HINT = f"{_STORE_HINT}, and set `orchestrator.backup-every`"
+_INTERVAL_HINT = "remove `orchestrator.backup-every: 0s`"
+ENABLE_BACKUPS_HINT = f"{_STORE_HINT}, and {_INTERVAL_HINT}"
 
 
 @dataclass(frozen=True, order=True)
@@ -34,10 +35,10 @@ def describe_store_problem(omni: OmniClient) -> str:
 
 
 def explain_missing_backups(omni: OmniClient, interval_s: float) -> str:
-    """Say what Omni lacks to back up a cluster whose spec has this `backup-every`, which is 0 if unset."""
+    """Say what Omni lacks to back up a cluster whose spec has this `backup-every`."""
     has_store = not describe_store_problem(omni)
     if not interval_s:
-        return f"To get backups, {'set `orchestrator.backup-every`' if has_store else ENABLE_BACKUPS_HINT}"
+        return f"To get backups, {_INTERVAL_HINT if has_store else ENABLE_BACKUPS_HINT}"
     if not has_store:
         return f"To get backups, {_STORE_HINT}"
     return "The spec asks for backups. After the recovery, apply it and check with `meshlab status` that one is taken"

@@ -63,12 +63,15 @@ def connect_to_machine(
     return connect_through_omni(omni.endpoint, omni.account, cluster, uuid, timeout_s=timeout_s)
 
 
-def read_initial_talos_version(omni: OmniClient, cluster: str) -> str:
-    """Return the Talos version whose config layout Omni keeps for a cluster; empty if it has no such cluster."""
+def read_layout_version(omni: OmniClient, cluster: str) -> str:
+    """Return the Talos version in whose layout Omni generates a cluster's configs; empty if it has no such cluster.
+
+    That is the cluster's first version, unless a user of Omni 1.15 or later has set another config contract.
+    """
     from meshlab.live.omni.resources import CLUSTER_STATUS
 
     status = omni.find(CLUSTER_STATUS, cluster)
-    return str(status.spec.initial_talos_version) if status else ""
+    return str(status.spec.config_version_contract or status.spec.initial_talos_version) if status else ""
 
 
 def list_eligible_machines(context: OperationContext, omni: OmniClient) -> list[Resource]:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from meshlab.live.checks import CheckResult, check_version
 from meshlab.live.omni import resources as types
-from meshlab.live.omni.roles import check_role
+from meshlab.live.omni.roles import check_role, read_omni_version
 from meshlab.model import Topology
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.machine_settings import DiskSettings
@@ -46,7 +46,7 @@ def check_omni(context: OperationContext, builder: PlanBuilder) -> Iterator[Chec
         return
     try:
         with connect_to_omni(context, "connecting") as omni:
-            version = _read_omni_version(omni)
+            version = read_omni_version(omni)
     except StepFailed as error:
         # `silent` means that Omni did not respond at all, which counts as a failure.
         transient = error.reaction == "retry" and not error.silent
@@ -58,9 +58,7 @@ def check_omni(context: OperationContext, builder: PlanBuilder) -> Iterator[Chec
     versions = builder.topology.versions
     with connect_to_omni(context, "checking the Omni account") as omni:
         tokens = (JoinToken.from_step(step) for step in builder.steps if step.operation == JoinToken.name)
-        yield check_role(
-            omni, "Admin" if any(token.would_create(context, omni) for token in tokens) else "Operator"
-        )
+        yield check_role(omni, creates_token=any(token.would_create(context, omni) for token in tokens))
         yield _check_releases(omni, context.cluster, versions.talos, versions.kubernetes)
         if extensions := list_all_extensions(topology):
             yield _check_extensions(omni, versions.talos, extensions)
@@ -106,10 +104,6 @@ def _check_machine(
         yield CheckResult(f"disk.install/{name}", "unknown", str(error), fix)
 
 
-def _read_omni_version(omni: OmniClient) -> str:
-    return str(omni.get(types.SYS_VERSION, "current").spec.backend_version)
-
-
 def refuse_unavailable_releases(context: OperationContext, topology: Topology) -> None:
     """Raise `CannotPlan` unless Omni offers the spec's versions and extensions."""
     versions = topology.versions
@@ -118,7 +112,7 @@ def refuse_unavailable_releases(context: OperationContext, topology: Topology) -
         if extensions := list_all_extensions(topology):
             results.append(_check_extensions(omni, versions.talos, extensions))
         if failed := [str(result) for result in results if result.status == "fail"]:
-            raise CannotPlan(f"Omni {_read_omni_version(omni)}: {'; '.join(failed)}")
+            raise CannotPlan(f"Omni {read_omni_version(omni)}: {'; '.join(failed)}")
 
 
 def _check_releases(omni: OmniClient, cluster: str, talos: str, kubernetes: str) -> CheckResult:
@@ -155,8 +149,9 @@ def check_backups(omni: OmniClient) -> CheckResult:
     return CheckResult(
         "omni.backups",
         "fail",
-        f"the spec enables etcd backups, but Omni cannot store them ({reason})",
-        "configure a bucket in Omni (Settings > Backups); Omni restores etcd only from there",
+        f"Omni cannot store etcd backups ({reason})",
+        "configure a bucket in Omni (Settings > Backups); Omni restores etcd only from there. To do without, set"
+        " `orchestrator.backup-every: 0s`",
     )
 
 
@@ -177,15 +172,19 @@ class CheckOmniAccount(WaitOperation):
     def check(self, context: OperationContext) -> Probe:
         creates_token = self.needs_join_token and JOIN_TOKEN not in context.secret_store
         with connect_to_omni(context, self.step.title) as omni:
-            version = _read_omni_version(omni)
+            version = read_omni_version(omni)
             results = [
-                check_role(omni, "Admin" if creates_token else "Operator"),
+                check_role(omni, creates_token=creates_token),
                 _check_releases(omni, context.cluster, self.talos, self.kubernetes),
             ]
             if self.extensions:
                 results.append(_check_extensions(omni, self.talos, self.extensions))
-            if self.needs_backup_store and omni.find(types.CLUSTER, context.cluster) is None:
-                results.append(check_backups(omni))
+            if self.needs_backup_store:
+                backups = check_backups(omni)
+                # A running cluster only gets a warning, because the same plan repairs it.
+                is_running = omni.find(types.CLUSTER, context.cluster) is not None
+                is_warning = is_running and backups.status == "fail"
+                results.append(replace(backups, status="unknown") if is_warning else backups)
         if failed := [str(result) for result in results if result.status == "fail"]:
             raise StepFailed(f"Omni {version}: {'; '.join(failed)}")
         # Sidero Labs upgrades a hosted Omni at any time, so its version must not stop a run.

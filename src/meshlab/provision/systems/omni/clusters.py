@@ -23,27 +23,21 @@ from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.exported import Export
 from meshlab.provision.systems.interface import Operation, WaitOperation, require_owned
-from meshlab.provision.systems.omni import registries, user_patches
+from meshlab.provision.systems.omni import registries, shared_patches, user_patches
 from meshlab.provision.systems.omni.calls import (
     connect_to_omni,
     find_offline_machines,
     get_machine_uuid,
     has_address,
-    read_initial_talos_version,
+    read_layout_version,
 )
-from meshlab.provision.systems.omni.checks import check_backups
 from meshlab.provision.systems.omni.cluster_removal import (
     CLUSTER_RESOURCE,
     DeleteOmniCluster,
     make_teardown_waiter,
 )
 from meshlab.provision.systems.omni.differences import diff_resource
-from meshlab.provision.systems.omni.exporting import (
-    export_template,
-    list_export_commands,
-    list_export_differences,
-    preview_template,
-)
+from meshlab.provision.systems.omni.exporting import add_template, preview_template
 from meshlab.provision.systems.omni.extensions import build_machine_resources, diff_extensions
 from meshlab.provision.systems.omni.inspection import guard_installation
 from meshlab.provision.systems.omni.interruptions import (
@@ -54,6 +48,7 @@ from meshlab.provision.systems.omni.interruptions import (
     needs_turn,
     without_turns,
 )
+from meshlab.provision.systems.omni.locks import read_locks
 from meshlab.provision.systems.omni.ownership import (
     OWNED_TYPES,
     add_owner_annotation,
@@ -106,8 +101,6 @@ class SyncOmniCluster(Operation):
     ----------
     joined_by
         Each machine's join step, by name.
-    omni_rollout
-        Whether the user has left the pace of config changes to Omni.
     unchecked
         Whether the differences were unknown when planning. Those that need a rollout are then left for the next plan.
     held
@@ -125,7 +118,6 @@ class SyncOmniCluster(Operation):
     joined_by: dict[str, str]
     template: ClusterTemplate = setting(inline=True)
     cloud_addresses: list[str] = setting(key="cloud")
-    omni_rollout: bool = False
     unchecked: bool = False
     held: list[str] | None = None
 
@@ -156,10 +148,7 @@ class SyncOmniCluster(Operation):
         return preview_template(self.template, topology.versions.omni)
 
     def export(self, export: Export) -> None:
-        files = export_template(self.template, export.topology.versions.omni)
-        export.files |= files
-        export.commands += list_export_commands(files)
-        export.differences += list_export_differences(self.template)
+        add_template(export, self.template)
 
     def find_resources(self, context: OperationContext) -> list[LiveResource]:
         with connect_to_omni(context, self.step.title) as omni:
@@ -192,23 +181,32 @@ class SyncOmniCluster(Operation):
         return allowed
 
     def diff_template(self, context: OperationContext, omni: OmniClient) -> list[TemplateChange]:
+        """Return the differences from the template, as they will be once the shared patches are split."""
         from meshlab.live.omni import clusters
-        from meshlab.live.omni import resources as types
+        from meshlab.live.omni.template import read
 
         machines = self._get_uuids(context)
-        # Omni keeps the config layout of the version that a cluster was created with, so the patches must too.
-        initial_version = read_initial_talos_version(omni, context.cluster)
-        cluster = replace(self.template.cluster, initial_talos_version=initial_version)
+        # The patches must have the layout of the configs that Omni generates, which an upgrade does not change.
+        layout_version = read_layout_version(omni, context.cluster)
+        cluster = replace(self.template.cluster, initial_talos_version=layout_version)
         template = with_volume_encryption(context, omni, replace(self.template, cluster=cluster), machines)
-        live_patches = omni.resources(types.CONFIG_PATCH, {types.LABEL_CLUSTER: context.cluster})
-        extra_resources = [
+        split = shared_patches.read_split(context, omni)
+        resources = [
+            *shared_patches.without_shared_patches(
+                read(render_template(template, machines)), machines.values()
+            ),
             *build_extra_resources(template, machines),
             *build_machine_resources(context.cluster, template.extensions, machines),
-            *user_patches.build_patches(context, template, machines, live_patches),
-            *registries.build_patches(context, machines.values()),
+            *user_patches.build_patches(context, template, machines, split.patches),
+            *registries.build_patches(context, cluster.registry_logins, machines.values()),
         ]
-        changes = clusters.diff_template(omni, render_template(template, machines), extra_resources)
-        return user_patches.order_patch_writes(list(preserve_unmanaged(context, changes)))
+        changes = clusters.diff_resources(omni, resources, split.patches)
+        # A copy that does not exist yet has no proof of its ownership, so `preserve_unmanaged` would keep it.
+        removals = [
+            item for item in changes if item.desired is None and item.existing in split.missing_copies
+        ]
+        others = preserve_unmanaged(context, (item for item in changes if item not in removals))
+        return user_patches.order_patch_writes([*others, *removals])
 
     def probe(self, context: OperationContext) -> Probe:
         from meshlab.live.omni.authors import read_authors
@@ -218,18 +216,20 @@ class SyncOmniCluster(Operation):
             changes = self._compute_changes(context, omni)
             if any(change.kind.plural == "Clusters" and change.verb == "create" for change in changes):
                 return Absent()
+            split = shared_patches.read_split(context, omni)
+            split_edits = list(split.describe()) if split.is_due(changes) else []
             if not changes:
-                return Found({"cluster": context.cluster})
+                return Found({"cluster": context.cluster}, tuple(split_edits))
             authors_by_resource = context.get_cached("Omni authors", lambda: read_authors(omni))
             nodes = list_running_nodes(omni, context.cluster, self._get_uuids(context))
-            impossible = list(check_volume_changes(context, omni, changes, nodes))
+            impossible = list(check_volume_changes(context, omni, split.patches, changes, nodes))
             impossible += [
                 FieldDiff("cluster", description=problem, effect=SettingEffect.IMPOSSIBLE)
                 for problem in self._list_unsafe_edits(context, omni)
             ]
         return Found(
             {"cluster": context.cluster},
-            (*_describe_changes(changes, authors_by_resource, nodes), *impossible),
+            (*_describe_changes(changes, authors_by_resource, nodes), *split_edits, *impossible),
         )
 
     def pending_edits(self, context: OperationContext) -> tuple[FieldDiff, ...]:
@@ -252,9 +252,15 @@ class SyncOmniCluster(Operation):
             self._unlink_replaced_instances(context, omni, set(uuids.values()))
             changes = self._compute_changes(context, omni)
             nodes = list_running_nodes(omni, context.cluster, uuids)
-            if problems := list_impossible(list(check_volume_changes(context, omni, changes, nodes))):
+            split = shared_patches.read_split(context, omni)
+            edits = list(check_volume_changes(context, omni, split.patches, changes, nodes))
+            if problems := list_impossible([*edits, *(split.describe() if split.is_due(changes) else ())]):
                 raise StepFailed(f"{self.step.title} cannot start: {'; '.join(problems)}")
             guard_installation(context, omni, self.template, uuids, changes)
+            wait_for_teardown = make_teardown_waiter(context, omni, self.step)
+            if split.is_due(changes):
+                shared_patches.split_patches(context, omni, split, wait_for_teardown)
+                changes = self._compute_changes(context, omni)
             ownership = context.ownership
             existing = [
                 change.existing for change in changes if change.existing and change.kind.name in OWNED_TYPES
@@ -262,9 +268,7 @@ class SyncOmniCluster(Operation):
             require_owned(classify(ownership, item) for item in existing)
             owner = ownership.owner_id()
             clusters.sync(
-                omni,
-                [add_owner_annotation(change, owner) for change in changes],
-                make_teardown_waiter(context, omni, self.step),
+                omni, [add_owner_annotation(change, owner) for change in changes], wait_for_teardown
             )
             # `omnictl cluster template sync` drops annotations, so the ids are recorded too.
             ownership.record(
@@ -301,9 +305,6 @@ class SyncOmniCluster(Operation):
         from meshlab.live.omni import resources as types
 
         with connect_to_omni(context, self.step.title) as omni:
-            backups = check_backups(omni) if self.template.backup_every_s else None
-            if backups and backups.status == "fail":
-                return (str(backups),)
             nodes = omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: context.cluster})
             machines = omni.machines() if nodes else []
             unsafe_edits = self._list_unsafe_edits(context, omni)
@@ -401,9 +402,9 @@ def _describe_changes(
     """Yield the differences from the template, with their author if Omni records one."""
     for change in changes:
         diffs = diff_by_machine(change, nodes)
-        needs_turns = any(needs_turn(diff) for diff in diffs.values())
-        machines = tuple(diffs) if needs_turns else ()
-        if len(machines) == 1:  # A rollout compares machines by the paths of their settings.
+        machines = tuple(name for name, diff in diffs.items() if diff)
+        # A rollout compares machines by the paths of their settings, to test each setting with one reboot.
+        if len(machines) == 1 and needs_turn(diffs[machines[0]]):
             (machine,) = machines
             edits = [replace(edit, description=f"{machine}: {edit}") for edit in diffs[machine]]
         else:
@@ -440,10 +441,16 @@ class OmniClusterReady(WaitOperation):
         with connect_to_omni(context, self.step.title) as omni:
             status = omni.find(types.CLUSTER_STATUS, context.cluster)
             machines = omni.resources(types.CLUSTER_MACHINE_STATUS, {types.LABEL_CLUSTER: context.cluster})
+        # The workers of an unfinished upgrade are outdated on purpose, and this run may repair what stopped it.
+        locks = read_locks(context)
+        current = {
+            machine.id for machine in machines if machine.spec.config_up_to_date
+        } | locks.awaiting_upgrade
+        ready = {machine.id for machine in machines if machine.spec.ready} & current
         # Omni also reports a cluster as ready briefly before it has counted the machines.
-        ready = {machine.id for machine in machines if machine.spec.ready and machine.spec.config_up_to_date}
         if status is not None and status.spec.ready and ready >= names.keys():
-            return Found({"machines": status.spec.machines.total})
+            notice = "; ".join(locks.machines[uuid] for uuid in sorted(locks.awaiting_upgrade))
+            return Found({"machines": status.spec.machines.total} | ({"said": notice} if notice else {}))
         config_errors = [
             f"{names.get(machine.id, machine.id)}: "
             f"{hide_patch_secrets(machine.spec.last_config_error, context.secret_store)}"

@@ -7,14 +7,14 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.masking.text import may_hold_secret
+from meshlab.base.masking.vocabulary import SECRET_NAMES
+from meshlab.base.parsing import PlainScalar
 from meshlab.live.omni import resources as types
 from meshlab.live.secret import Secret
 from meshlab.live.talos.config_secrets import mask_secrets
 from meshlab.live.talos.patch import parse_documents
 from meshlab.live.talos.setting_effects import SettingEffect
-from meshlab.model.masking.text import may_hold_secret
-from meshlab.model.masking.vocabulary import SECRET_NAMES
-from meshlab.model.parsing import PlainScalar
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.systems.talos.config_drift import diff_patch
 

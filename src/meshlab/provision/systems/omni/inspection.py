@@ -15,6 +15,7 @@ from urllib.parse import unquote
 from meshlab.live.checks import CheckResult
 from meshlab.live.omni import install_disks, machine_labels
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.roles import read_omni_version
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.machine_settings import DiskSettings
 from meshlab.provision.plan.settings import setting
@@ -35,6 +36,7 @@ from meshlab.provision.systems.omni.rendering import ClusterTemplate
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.calls import translate_talos_errors
 from meshlab.provision.systems.talos.disks import guard_data_disks, guard_disks
+from meshlab.provision.systems.talos.identity import require_approved
 from meshlab.review.compatibility import parse_version
 
 if TYPE_CHECKING:
@@ -47,6 +49,8 @@ if TYPE_CHECKING:
 _PLAIN_TOKEN_PATTERN = re.compile(r"jointoken=(?!v\d+:)")
 _UNCONFIGURED_INSTALL_MINOR = (1, 13)
 """From this Talos version, a machine reboots unconfigured after Omni has installed it."""
+_KEEPS_JOIN_CONFIG_SINCE = (1, 13)
+"""From this Omni version, the installed image has the machine's join config (``imagefactory/joinconfig.go``)."""
 BOOT_MEDIA_HINT = "boot it from an Image Factory image of the schematic that `meshlab media` writes"
 
 
@@ -90,6 +94,10 @@ def check_image(
     keys = {argument.partition("=")[0] for argument in schematic.kernel_args}
     if "siderolink.api" in keys or "SideroLinkConfig" in schematic.raw:
         return CheckResult(check_id, "pass", f"the image of {name} contains Omni's address")
+    # Omni cannot add to an image that is not from Image Factory.
+    is_factory_image = schematic.full_id and not schematic.invalid
+    if is_factory_image and parse_version(read_omni_version(omni)) >= _KEEPS_JOIN_CONFIG_SINCE:
+        return CheckResult(check_id, "pass", f"Omni adds its address to the image that it installs on {name}")
     may_have_another_source = (
         not _is_schematic_known(machine)
         or schematic.in_agent_mode
@@ -136,10 +144,9 @@ def check_identity(context: OperationContext, name: str, machine: Resource) -> C
     expected = "" if address is None else fingerprints[address]
     fix = "copy the UUID on the machine's console to `fingerprints` in the target file"
     if not expected:
-        detail = f"{machine.id} is identified only by its address"
+        detail = f"{machine.id} is matched by its address: compare that UUID with the console"
         return CheckResult(check_id, "unknown", detail, fix) if context.target.real else None
-    # A certificate fingerprint is Base64 and ends with "="; a UUID does not.
-    if expected.endswith("="):
+    if _is_certificate_fingerprint(expected):
         return CheckResult(
             check_id, "unknown", "a certificate fingerprint cannot be checked through Omni", fix
         )
@@ -147,6 +154,31 @@ def check_identity(context: OperationContext, name: str, machine: Resource) -> C
         detail = f"the machine at {address} is {machine.id}, not {expected}"
         return CheckResult(check_id, "fail", detail, f"correct the address of {name}, or {fix}")
     return CheckResult(check_id, "pass", "the UUID matches the target file")
+
+
+def read_uuid(context: OperationContext, address: str) -> str:
+    """Return the UUID that the target file states for an address, or else that of Omni's machine there, if any."""
+    stated = context.target.fingerprints.get(address, "")
+    if stated and not _is_certificate_fingerprint(stated):
+        return stated.lower()
+    try:
+        with connect_to_omni(context, f"identifying the machine at {address}") as omni:
+            machine = find_machine(list_eligible_machines(context, omni), address)
+    except StepFailed:  # The machine's own steps report it.
+        return ""
+    return machine.id.lower() if machine else ""
+
+
+def read_disks_at(context: OperationContext, address: str) -> tuple[BlockDevice, ...]:
+    """Read the disks of Omni's machine at an address; none if Omni has no such machine."""
+    with connect_to_omni(context, f"reading the disks of {address}") as omni:
+        machine = find_machine(list_eligible_machines(context, omni), address)
+        return read_machine_disks(context, omni, machine.id, machine.spec.cluster) if machine else ()
+
+
+def _is_certificate_fingerprint(identity: str) -> bool:
+    """A certificate fingerprint is Base64 and ends with ``=``; a UUID does not."""
+    return identity.endswith("=")
 
 
 def _is_schematic_known(machine: Resource) -> bool:
@@ -177,6 +209,7 @@ def inspect_machine(
             raise StepFailed(str(result), "needs-you")
         if result and result.status == "unknown":
             context.report_progress(f"warning: {result}")
+    require_approved(context, name, machine.id.lower())
     _refuse_other_disk(context, omni, machine.id, disk_settings)
     return guard_disks(context, disk_settings, read_machine_disks(context, omni, machine.id))
 
@@ -265,7 +298,9 @@ def guard_installation(
             raise StepFailed(f"{name} ({uuid}) is no longer in Omni: {BOOT_MEDIA_HINT}", "needs-you")
         pending = uuid not in allocated_uuids or any(_changes_volumes(change, uuid) for change in changes)
         if pending and node.has_volumes and uuid in machines:
-            guard_data_disks(node, read_machine_disks(context, omni, uuid, machines[uuid].spec.cluster))
+            guard_data_disks(
+                context, node, read_machine_disks(context, omni, uuid, machines[uuid].spec.cluster)
+            )
 
 
 def _changes_volumes(change: TemplateChange, uuid: str) -> bool:

@@ -7,6 +7,7 @@ one gets its new config and must be healthy before the next does.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
@@ -92,10 +93,23 @@ def needs_turn(edits: Iterable[FieldDiff]) -> bool:
 
 
 def without_turns(changes: Sequence[TemplateChange], nodes: Mapping[str, Resource]) -> list[TemplateChange]:
-    """Leave out every patch change that reaches a machine which needs a turn.
+    """Leave out every patch change that reaches a machine which needs a turn, or which shares a change with others.
 
     That machine's harmless changes wait too, because they could remove a setting that moves to another patch.
     """
     diffs = [diff_by_machine(change, nodes) for change in changes]
-    waiting = {name for diff in diffs for name, edits in diff.items() if needs_turn(edits)}
+    texts = [_get_text(change) if diff else "" for change, diff in zip(changes, diffs, strict=True)]
+    copies = Counter(texts)
+    waiting = {
+        name
+        for text, diff in zip(texts, diffs, strict=True)
+        for name, edits in diff.items()
+        if needs_turn(edits) or copies[text] > 1
+    }
     return [change for change, diff in zip(changes, diffs, strict=True) if waiting.isdisjoint(diff)]
+
+
+def _get_text(change: TemplateChange) -> str:
+    """Return the text of the patch that a change writes or deletes."""
+    patch = change.desired or change.existing
+    return str(patch.spec.data) if patch else ""

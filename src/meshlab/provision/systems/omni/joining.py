@@ -15,11 +15,11 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
+from meshlab.base.messages.sanitize import join_names
 from meshlab.live.circuit_breaker import MAX_FAILURES
 from meshlab.live.errors import NoRouteError
 from meshlab.live.omni.roles import check_role
 from meshlab.live.secret import Secret
-from meshlab.model.messages.sanitize import join_names
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
@@ -49,6 +49,7 @@ if TYPE_CHECKING:
 TOKEN_LIFETIME = timedelta(days=2)
 RENEWAL_WINDOW = timedelta(hours=12)
 _RESOURCE_NAME = "Omni join token"
+_MAX_TOKEN_NAME_LENGTH = 16
 
 
 @dataclass(kw_only=True)
@@ -79,7 +80,8 @@ class JoinToken(Operation):
         return _RESOURCE_NAME
 
     def export(self, export: Export) -> None:
-        export.commands.append(f"token=$(omnictl jointoken create {export.plan.cluster} --ttl 48h)")
+        name = export.plan.cluster[:_MAX_TOKEN_NAME_LENGTH]
+        export.commands.append(f"token=$(omnictl jointoken create {name} --ttl 48h)")
         if self.cloud_addresses:
             export.commands.append(
                 'export TF_VAR_join_config="$(omnictl jointoken machine-config --token-id "$token")"'
@@ -108,14 +110,14 @@ class JoinToken(Operation):
         return Found({"kept": JOIN_TOKEN}, (FieldDiff("join token", current_state, planned_state),))
 
     def would_create(self, context: OperationContext, omni: OmniClient) -> bool:
-        """Return whether the step would create a token, which needs the Admin role."""
+        """Return whether the step would create a token, which can need the Admin role."""
         probe = self.probe(context)
         pending = not isinstance(probe, Found) or bool(probe.differs)
         return pending and not self._should_renew(context, omni, find_stored_token(context, omni))
 
     def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
         with connect_to_omni(context, self.step.title) as omni:
-            role = check_role(omni, "Admin" if self.would_create(context, omni) else "Operator")
+            role = check_role(omni, creates_token=self.would_create(context, omni))
         return (str(role),) if role.status == "fail" else ()
 
     def _is_in_use(self, context: OperationContext, omni: OmniClient, token: Resource | None) -> bool:
@@ -186,7 +188,7 @@ class RemainingJoinTokens(Operation):
 
     def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
         with connect_to_omni(context, self.step.title) as omni:
-            role = check_role(omni, "Operator")
+            role = check_role(omni)
         return (str(role),) if role.status == "fail" else ()
 
     def perform(self, context: OperationContext) -> Result:
@@ -285,7 +287,7 @@ def boots_with(machine: Resource, token: Resource) -> bool:
 
 
 def _token_name(cluster: str, owner: str) -> str:
-    """Return the name of one state's join tokens. Omni allows 16 characters."""
+    """Return the name of one state's join tokens, within `_MAX_TOKEN_NAME_LENGTH`."""
     return f"ml-{hashlib.sha256(cluster.encode()).hexdigest()[:5]}{owner[:8]}"
 
 

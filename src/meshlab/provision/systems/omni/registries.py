@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -16,9 +16,11 @@ if TYPE_CHECKING:
 _SUFFIX = "-registries"
 
 
-def build_patches(context: OperationContext, machines: Iterable[str]) -> list[DesiredResource]:
-    """Return a patch with the target's registry logins for each machine UUID; none without logins."""
-    documents = render_auth_documents(context.target.registry_auth_file)
+def build_patches(
+    context: OperationContext, hosts: Collection[str], machines: Iterable[str]
+) -> list[DesiredResource]:
+    """Return a patch with the target's logins of these registries for each machine UUID; none without logins."""
+    documents = render_auth_documents(context.target.registry_auth_file, hosts)
     machine_patches = (
         machine_labels.build_patch(context.cluster, uuid, documents.reveal())
         for uuid in machines

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
@@ -28,6 +28,8 @@ if TYPE_CHECKING:
     from meshlab.live.omni.template import DesiredResource
 
 Document = dict[str, Any]
+USER_PATCH_NAME = "user-meshlab"
+"""The end of the id of each of the user's patches in Omni."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -67,8 +69,18 @@ class ClusterTemplate:
         return self.cluster.initial_talos_version or self.cluster.talos_version
 
 
-def render_template(template: ClusterTemplate, machines: Mapping[str, str]) -> str:
-    """Return the cluster template as YAML. `machines` has the Omni UUID of each machine, by name."""
+def render_template(
+    template: ClusterTemplate,
+    machines: Mapping[str, str],
+    config_contract: str = "",
+    user_patches: Mapping[str, Sequence[str]] | None = None,
+) -> str:
+    """Return the cluster template as YAML. `machines` has the Omni UUID of each machine, by name.
+
+    A `config_contract`, such as ``v1.14``, makes Omni 1.15 or later generate the configs in that version's layout.
+    `user_patches` has the texts of each machine's patches, by name. The members of a class must have the same ones.
+    """
+    user_patches = user_patches or {}
     cluster = template.cluster.to_talos()
     nodes = {name: node.to_talos() for name, node in template.nodes.items() if name not in template.classes}
 
@@ -94,22 +106,24 @@ def render_template(template: ClusterTemplate, machines: Mapping[str, str]) -> s
             for action in ("update", "upgrade")
         }
     documents: list[Document] = [
-        _build_cluster_document(template) | _build_inline_patch(cluster_patch),
+        _build_cluster_document(template, config_contract) | _build_inline_patches(cluster_patch),
         {
             "kind": "ControlPlane",
             "machines": list_uuids("controlplane"),
-            **_build_inline_patch(control_plane_patch),
+            **_build_inline_patches(control_plane_patch),
         },
         {"kind": "Workers", "machines": list_uuids("worker"), **strategies},
     ]
     for group in template.groups:
         machine_class = {"name": f"{cluster.name}-{group}", "size": "unlimited"}
+        member = next(name for name, other in template.classes.items() if other == group)
         documents.append(
             {
                 "kind": "Workers",
                 "name": get_machine_set_name(group),
                 "machineClass": machine_class,
                 **strategies,
+                **_build_inline_patches([], user_patches.get(member, ())),
             }
         )
     for name, node in nodes.items():
@@ -120,17 +134,19 @@ def render_template(template: ClusterTemplate, machines: Mapping[str, str]) -> s
         if name in template.extensions.by_machine:
             machine["systemExtensions"] = list(template.extensions.by_machine[name])
         patch = adapt_patch(build_machine_patch(node), initial_version)
-        documents.append(machine | _build_inline_patch(patch))
+        documents.append(machine | _build_inline_patches(patch, user_patches.get(name, ())))
     return yaml_text.dump_all(documents)
 
 
-def _build_cluster_document(template: ClusterTemplate) -> Document:
+def _build_cluster_document(template: ClusterTemplate, config_contract: str) -> Document:
     document: Document = {
         "kind": "Cluster",
         "name": template.cluster.name,
         "kubernetes": {"version": template.cluster.kubernetes_version},
         "talos": {"version": template.cluster.talos_version},
     }
+    if config_contract:
+        document["talos"]["configContract"] = config_contract
     features: Document = {}
     if template.disk_encryption:
         features["diskEncryption"] = True
@@ -168,6 +184,8 @@ def build_extra_resources(template: ClusterTemplate, machines: Mapping[str, str]
     return resources
 
 
-def _build_inline_patch(documents: list[Document]) -> Document:
-    """Return one patch, already serialized, because another tool might serialize the same data differently."""
-    return {"patches": [{"name": "meshlab", "inline": yaml_text.dump_all(documents)}]} if documents else {}
+def _build_inline_patches(documents: list[Document], user_patches: Sequence[str] = ()) -> Document:
+    """Return meshlab's patch and the user's, serialized, because another tool might serialize them differently."""
+    patches = [{"name": "meshlab", "inline": yaml_text.dump_all(documents)}] if documents else []
+    patches += [{"name": USER_PATCH_NAME, "inline": text} for text in user_patches]
+    return {"patches": patches} if patches else {}

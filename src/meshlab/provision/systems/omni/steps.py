@@ -12,7 +12,7 @@ from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.machine_settings import PlannedNode
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.omni.calls import connect_to_omni, read_initial_talos_version
+from meshlab.provision.systems.omni.calls import connect_to_omni, read_layout_version
 from meshlab.provision.systems.omni.checks import CheckOmniAccount
 from meshlab.provision.systems.omni.cluster_removal import DeleteOmniCluster
 from meshlab.provision.systems.omni.clusters import OmniClusterReady, SyncOmniCluster
@@ -67,7 +67,7 @@ def load_config_layout(builder: PlanBuilder, context: OperationContext, *, is_re
         return
     try:
         with connect_to_omni(context, "reading the cluster from Omni") as omni:
-            builder.initial_talos_version = read_initial_talos_version(omni, topology.name)
+            builder.initial_talos_version = read_layout_version(omni, topology.name)
     except MeshlabError as error:
         if is_required:
             raise CannotPlan(
@@ -189,7 +189,7 @@ def _add_inspection(builder: PlanBuilder, machine: Machine, join_step: str) -> s
             talos_version=builder.topology.versions.talos,
         ),
         title=f"Inspect the disks and boot image of {machine.name}",
-        why="Omni wipes the install disk whatever it holds, and keeps only the kernel arguments built into the image.",
+        why="Omni wipes the install disk whatever it holds, and before 1.13 keeps only the image's kernel arguments.",
         duration=OMNI_CALL_DURATION,
         needs=[join_step],
         reads=(join_step,),
@@ -199,9 +199,13 @@ def _add_inspection(builder: PlanBuilder, machine: Machine, join_step: str) -> s
 def _build_template(builder: PlanBuilder) -> ClusterTemplate:
     topology = builder.topology
     omni = topology.orchestrator
+    # Omni adds the machines and its proxy to the API server's certificate.
+    cluster = replace(build_cluster_settings(builder), api_cert_sans=topology.settings.cert_sans)
+    # Only another layout is stored, so that a bring-up has the same steps before and after it creates the cluster.
+    if get_nearest_minor(builder.omni_layout_version) != get_nearest_minor(topology.versions.talos):
+        cluster = replace(cluster, initial_talos_version=builder.omni_layout_version)
     return ClusterTemplate(
-        # Omni adds the machines and its proxy to the API server's certificate.
-        cluster=replace(build_cluster_settings(builder), api_cert_sans=topology.settings.cert_sans),
+        cluster=cluster,
         disk_encryption=bool(omni and omni.disk_encryption),
         backup_every_s=_get_backup_interval_s(topology),
         workers_at_once=omni.workers_at_once if omni and omni.workers_at_once > 1 else 0,

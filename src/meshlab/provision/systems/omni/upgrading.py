@@ -8,7 +8,7 @@ machine at a time, continuing when all are ready), ``talos/lifecycle/manager.go`
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
@@ -18,6 +18,7 @@ from meshlab.provision.plan.settings import setting
 from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation, WaitOperation
+from meshlab.provision.systems.omni import locks
 from meshlab.provision.systems.omni.calls import connect_to_omni, has_address
 from meshlab.provision.systems.omni.extensions import SystemExtensions, diff_extensions
 from meshlab.provision.systems.omni.ownership import add_owner_annotation, classify, preserve_unmanaged
@@ -26,7 +27,9 @@ from meshlab.provision.systems.talos.cluster_operations import tolerate_transien
 from meshlab.provision.systems.talos.patches.references import hide_patch_secrets
 
 if TYPE_CHECKING:
+    from meshlab.live.omni.client import OmniClient
     from meshlab.live.omni.clusters import TemplateChange
+    from meshlab.live.talos.resources import Resource
 
 STAGE_RUNNING = 4
 """A value of ``ClusterMachineStatusSpec.Stage``."""
@@ -43,9 +46,20 @@ NON_FACTORY_IMAGE_MESSAGE = (
 """Source: Omni b1ea5df2, ``internal/backend/installimage``."""
 
 
+def list_nodes(omni: OmniClient, cluster: str, addresses: Collection[str]) -> list[Resource]:
+    """Return the ``MachineSetNode`` of each of the cluster's machines that has one of these addresses."""
+    from meshlab.live.omni import resources as types
+
+    uuids = {
+        machine.id for machine in omni.machines() for address in addresses if has_address(machine, address)
+    }
+    nodes = omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: cluster})
+    return [node for node in nodes if node.id in uuids]
+
+
 @dataclass(kw_only=True)
 class SetOmniVersion(Operation):
-    """Set the cluster's version in Omni, and the system extensions if the spec lists any.
+    """Lock the workers, and set the cluster's version in Omni, with the system extensions if the spec lists any.
 
     Attributes
     ----------
@@ -53,8 +67,8 @@ class SetOmniVersion(Operation):
         ``talos`` or ``kubernetes``.
     addresses
         The machines that get the `extensions`, by name.
-    forced_drain_s
-        The time after which a machine reboots although its drain is blocked; 0 if it never does.
+    locked_addresses
+        The workers that must wait for their turns.
     """
 
     name = "omni.version"
@@ -66,7 +80,7 @@ class SetOmniVersion(Operation):
     version: str
     extensions: SystemExtensions = setting(inline=True, default_factory=SystemExtensions)
     addresses: dict[str, str] = setting(key="machines", default_factory=dict)
-    forced_drain_s: float = 0.0
+    locked_addresses: list[str] = field(default_factory=list)
 
     def list_machines(self) -> tuple[str, ...]:
         return self.step.affected_components
@@ -76,7 +90,6 @@ class SetOmniVersion(Operation):
             super().declare(),
             restarts=self.list_machines() if self.software == "talos" else (),
             upgrades=self.software,
-            forced_drain_s=self.forced_drain_s,
             drains=True,
         )
 
@@ -120,6 +133,10 @@ class SetOmniVersion(Operation):
         return cluster
 
     def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
+        if locks.has_own_lock(self._read_cluster(context)):
+            return (
+                "an interrupted run has left the cluster locked in Omni: apply the running spec again first",
+            )
         return (*self._check_control_plane_parallelism(context), *self._check_extensions_preserved(context))
 
     def _check_extensions_preserved(self, context: OperationContext) -> Iterator[str]:
@@ -163,6 +180,8 @@ class SetOmniVersion(Operation):
         cluster = self._read_cluster(context)
         setattr(cluster.spec, self._field, self.version.removeprefix("v"))
         with connect_to_omni(context, self.step.title, mutating=True) as omni:
+            for node in list_nodes(omni, context.cluster, self.locked_addresses):
+                locks.lock(omni, node)
             omni.update(cluster, cluster.spec)
             clusters.sync(omni, changes, wait=lambda list_remaining: None)  # nothing is removed
         return {"version": self.version}
@@ -180,12 +199,15 @@ class UpgradeGoal:
         The machines that must run the `version`, by name.
     extensions
         By machine, the system extensions that it must run, if the spec lists any.
+    is_partial
+        Whether other machines follow, so that Omni does not call the upgrade complete yet.
     """
 
     software: str
     version: str
     addresses: dict[str, str] = setting(key="machines")
     extensions: dict[str, list[str]] = field(default_factory=dict)
+    is_partial: bool = False
 
 
 @dataclass(frozen=True)
@@ -268,7 +290,7 @@ class UpgradeTracker:
         if is_talos:
             upgraded = [name for name in upgraded if snapshot.talos_versions[name] == desired]
         self.remaining = len(machines) - len(upgraded)
-        if not self.remaining and snapshot.completed_version == desired:
+        if not self.remaining and (self.goal.is_partial or snapshot.completed_version == desired):
             downtime = {name: list(span) for name, span in self.downtime.items()}
             # The run's timeline reads each machine's downtime from the key "away".
             return Found({"machines": len(machines), "away": downtime})
@@ -327,8 +349,8 @@ class UpgradeTracker:
             if count >= MAX_ROLLBACKS and versions.get(name, desired) != desired:
                 raise StepFailed(
                     f"{self.title}: {name} rolled back to Talos {versions[name]} {count} times because {desired}"
-                    " fails to boot. To stop Omni's retries, restore the previous version in Omni; check the node's"
-                    " console for the cause",
+                    " fails to boot. To stop Omni's retries, restore the previous version in Omni, and then unlock the"
+                    " workers there. Check the node's console for the cause",
                     "needs-you",
                 )
 
@@ -381,7 +403,7 @@ class FollowsUpgrade(Operation):
 
 @dataclass(kw_only=True)
 class WaitForOmniUpgrade(FollowsUpgrade, WaitOperation):
-    """Wait until Omni has upgraded every machine."""
+    """Wait until Omni has upgraded the goal's machines."""
 
     name = "omni.upgraded"
     systems = ("omni",)

@@ -1,11 +1,10 @@
-"""The user's patches as Omni config patches. They are kept out of the cluster template, which holds no secret.
+"""The user's patches as Omni config patches. `apply` keeps them out of the template, which a plan stores.
 
 Omni reconfigures machines after every single write (b1ea5df2, ``clustermachine/patches.go``). A patch therefore keeps
 its id for life, and settings are added before any is removed. Each machine has its own copy of a patch, so that
-machines can change one at a time. The cluster-wide patches of version 0.2.0 stay cluster-wide: while one existed in
-both scopes, its lists would be appended twice.
+machines can change one at a time.
 
-A patch's id is ``WEIGHT-SCOPE``, where the scope names the cluster or one machine. Omni applies the patches of a scope
+A patch's id is ``WEIGHT-SCOPE``, where the scope names one machine. Omni applies the patches of a scope
 in the order of their ids. A desired patch *continues* the live one whose settings are most similar, and takes its id.
 """
 
@@ -22,19 +21,17 @@ from meshlab.live.omni import machine_labels
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.template import DesiredResource
 from meshlab.live.talos.patch import get_document_name, parse_documents
-from meshlab.provision.plan.machine_settings import PatchReference
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.omni.rendering import ClusterTemplate
+from meshlab.provision.systems.omni.rendering import USER_PATCH_NAME, ClusterTemplate
 from meshlab.provision.systems.talos.patches.references import read_patch_texts
 
 if TYPE_CHECKING:
     from meshlab.live.omni.clusters import TemplateChange
     from meshlab.live.talos.resources import Resource
 
-_ID_PATTERN = re.compile(r"\d{3}(?:\.\d+)?-.*-user-meshlab")
+_ID_PATTERN = re.compile(rf"\d{{3}}(?:\.\d+)?-.*-{USER_PATCH_NAME}")
 """A weight and a scope. Decimal weights sort as text in numeric order, so there is always room between two patches."""
-# Omni applies cluster patches before machine patches, each in the order of their IDs. meshlab's own have 200 and 400.
-_CLUSTER_WEIGHT = 300
+# Omni applies a machine's patches in the order of their IDs. meshlab's own have 200 and 400.
 _MACHINE_WEIGHT = 500
 _WEIGHTS_PER_SCOPE = 100
 
@@ -56,50 +53,28 @@ def build_patches(
 ) -> list[DesiredResource]:
     """Return a cluster's patches, continuing the `live` ones. `machines` has the UUIDs by name."""
     texts = {name: read_patch_texts(node, context.secret_store) for name, node in template.nodes.items()}
-    count = _count_shared([node.patches for node in template.nodes.values()])
-    shareable = build_patch_resources(template, machines, texts, count)[:count]
-    shared_count = 0
-    if shareable:
-        # Only those that are cluster-wide in Omni stay so, along with the patches that apply before them.
-        kept = _match_patches(shareable, _list_in_scope(live, _get_scope(shareable[0])))
-        shared_count = max(kept, default=-1) + 1
-    return keep_live_ids(build_patch_resources(template, machines, texts, shared_count), live)
+    return keep_live_ids(build_patch_resources(template, machines, texts), live)
 
 
 def build_patch_resources(
-    template: ClusterTemplate,
-    machines: Mapping[str, str],
-    texts: Mapping[str, Sequence[str]],
-    shared_count: int = 0,
+    template: ClusterTemplate, machines: Mapping[str, str], texts: Mapping[str, Sequence[str]]
 ) -> list[DesiredResource]:
-    """Return cluster patches for the first `shared_count` of each machine, and machine patches for the rest."""
+    """Return the patches of each machine, with the ids of a new cluster."""
     cluster = template.cluster.name
-    patches = {}
+    patches = []
     for name, uuid in machines.items():
+        labels = {
+            types.LABEL_CLUSTER: cluster,
+            machine_labels.CLUSTER_LABEL: cluster,
+            types.LABEL_MACHINE: uuid,
+        }
         for index, (reference, text) in enumerate(
             zip(template.nodes[name].patches, texts[name], strict=True)
         ):
-            labels = {types.LABEL_CLUSTER: cluster, machine_labels.CLUSTER_LABEL: cluster}
-            if index < shared_count:
-                patch_id = f"{_CLUSTER_WEIGHT + index}-cluster-{cluster}-user-meshlab"
-            else:
-                patch_id = f"{_MACHINE_WEIGHT + index - shared_count}-cm-{uuid}-user-meshlab"
-                labels[types.LABEL_MACHINE] = uuid
             patch = machine_labels.build_patch(cluster, uuid, text)
-            patches[patch_id] = replace(
-                patch, id=patch_id, labels=labels, annotations={"name": reference.source}
-            )
-    return list(patches.values())
-
-
-def _count_shared(references_by_machine: Sequence[Sequence[PatchReference]]) -> int:
-    """Count the leading patches that the spec gives to the whole cluster, and that are equal on all machines."""
-    count = 0
-    for references in zip(*references_by_machine, strict=False):
-        if not all(entry.shared and entry.digest == references[0].digest for entry in references):
-            break
-        count += 1
-    return count
+            patch_id = f"{_MACHINE_WEIGHT + index}-cm-{uuid}-{USER_PATCH_NAME}"
+            patches.append(replace(patch, id=patch_id, labels=labels, annotations={"name": reference.source}))
+    return patches
 
 
 def keep_live_ids(patches: Sequence[DesiredResource], live: Sequence[Resource]) -> list[DesiredResource]:
@@ -110,8 +85,9 @@ def keep_live_ids(patches: Sequence[DesiredResource], live: Sequence[Resource]) 
         existing = _list_in_scope(live, scope)
         kept = _match_patches(desired, existing)
         taken = set(map(_get_weight, existing))
-        weight = _get_weight(desired[0]) - 1
-        end = weight + _WEIGHTS_PER_SCOPE
+        first = _get_weight(desired[0])
+        end = first - 1 + _WEIGHTS_PER_SCOPE
+        weight = Decimal(math.ceil(min({first, *taken})) - 1)  # An exported template has lower weights.
         for index, patch in enumerate(desired):
             if index in kept:
                 weight = kept[index]
@@ -177,6 +153,10 @@ def _match_patches(desired: Sequence[DesiredResource], existing: Sequence[Resour
 
 
 def _read_settings(patch: DesiredResource | Resource | None) -> set[tuple[str, str]]:
+    return list_settings(parse_documents(patch.spec.data if patch else ""))
+
+
+def list_settings(documents: Sequence[Any]) -> set[tuple[str, str]]:
     """Return the path and value of each scalar in a patch, without list indexes. The values can be secrets."""
 
     def flatten(value: Any, path: str) -> Iterator[tuple[str, str]]:
@@ -189,10 +169,8 @@ def _read_settings(patch: DesiredResource | Resource | None) -> set[tuple[str, s
         else:
             yield path, str(value)
 
-    documents = [
-        item for item in parse_documents(patch.spec.data if patch else "") if isinstance(item, Mapping)
-    ]
-    return {setting for document in documents for setting in flatten(document, get_document_name(document))}
+    mappings = (document for document in documents if isinstance(document, Mapping))
+    return {setting for document in mappings for setting in flatten(document, get_document_name(document))}
 
 
 def order_patch_writes(changes: Sequence[TemplateChange]) -> list[TemplateChange]:

@@ -85,17 +85,14 @@ def _read_kms_endpoint(omni: OmniClient) -> str:
 def check_volume_changes(
     context: OperationContext,
     omni: OmniClient,
+    patches: Sequence[Resource],
     changes: Sequence[TemplateChange],
     nodes: Mapping[str, Resource],
 ) -> Iterator[FieldDiff]:
-    """Yield the changes that the existing volumes of the running `nodes` cannot follow."""
+    """Yield the changes to the `patches` that the existing volumes of the running `nodes` cannot follow."""
     if not nodes:
         return
-    before: dict[str, DesiredResource | Resource | None] = {
-        patch.id: patch
-        for label in (types.LABEL_CLUSTER, machine_labels.CLUSTER_LABEL)
-        for patch in omni.resources(types.CONFIG_PATCH, {label: context.cluster})
-    }
+    before: dict[str, DesiredResource | Resource | None] = {patch.id: patch for patch in patches}
     after = before | {change.id: change.desired for change in changes if change.kind is types.CONFIG_PATCH}
     if any(map(_switches_disk_encryption, changes)):
         yield FieldDiff(

@@ -9,10 +9,10 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, dig
 from meshlab.live.prometheus_operator import API_VERSION, PrometheusServer
 from meshlab.model import LiveError
-from meshlab.model.messages.sanitize import join_truncated
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, dig
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import System, VerificationResult, VerificationSubject

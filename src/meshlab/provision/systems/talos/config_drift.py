@@ -14,12 +14,12 @@ from dataclasses import replace
 from difflib import SequenceMatcher
 from typing import Any, NamedTuple
 
+from meshlab.base.parsing import PlainScalar
 from meshlab.live.secret import Secret
 from meshlab.live.talos.apply_modes import affects_network
 from meshlab.live.talos.config_secrets import mask_secrets
 from meshlab.live.talos.patch import STRING_MAPS, get_document_name, is_deletion, parse_documents
 from meshlab.live.talos.setting_effects import SettingEffect, get_setting_effect
-from meshlab.model.parsing import PlainScalar
 from meshlab.provision.plan.field_diff import FieldDiff
 
 _IN_PLACE_EFFECTS = (

@@ -216,15 +216,19 @@ class ApplyConfiguration(MachineOperation):
         return _PREVIEW_HEADER + "---\n".join(patches)
 
     def export(self, export: Export) -> None:
+        exporting.require_exportable(self.node)
         files = exporting.build_patch_files(self.cluster, self.node)
-        export.files |= files
+        schematics = exporting.build_schematic_files(self.node)
+        uploads = [exporting.format_upload_command(name) for name in schematics]
+        export.files |= files | schematics
         export.commands.insert(0, exporting.describe_talosctl_version(self.cluster))
         export.commands += [
+            *uploads,
             exporting.format_talosctl_command(self.cluster, self.node, files),
             f"talosctl apply-config --insecure --nodes {self.address} --file {self.node.hostname}.config.yaml",
         ]
+        export.change_commands[:0] = uploads
         export.change_commands += exporting.list_change_commands(self.cluster)
-        export.differences += exporting.describe_unmoved_settings(self.node)
         export.differences += exporting.describe_export_differences(self.node)
 
     def generate_config(self, context: OperationContext) -> Secret[str]:
@@ -237,7 +241,7 @@ class ApplyConfiguration(MachineOperation):
             self.node.to_talos(),
             read_patch_texts(self.node, context.secret_store),
         )
-        return with_registry_auth(config, context.target.registry_auth_file)
+        return with_registry_auth(config, context.target.registry_auth_file, self.cluster.registry_logins)
 
     def read_config_diffs(self, context: OperationContext) -> tuple[FieldDiff, ...]:
         """Return the differences between the machine's live and planned configs, with secrets masked."""
@@ -346,10 +350,12 @@ class ApplyConfiguration(MachineOperation):
     def _install(self, context: OperationContext) -> None:
         """Send the first config to a machine in maintenance mode, after a last inspection of its disks."""
         address = self.address
-        fingerprint = resolve_fingerprint(context, address, self.launched_by, self.step.title)
+        fingerprint = resolve_fingerprint(
+            context, self.node.hostname, address, self.launched_by, self.step.title
+        )
         disks = read_maintenance_disks(context, address)
         guard_disks(context, self.node.without_volumes(), disks)
-        guard_data_disks(self.node, disks)
+        guard_data_disks(context, self.node, disks)
         register_schematic(context, self.node.schematic_extensions)
         with (
             translate_talos_errors(self.step.title, mutating=True),
@@ -374,7 +380,7 @@ class ApplyConfiguration(MachineOperation):
         if problems := list_impossible(diffs):
             raise StepFailed(f"{self.step.title} cannot start: {'; '.join(problems)}")
         if self.node.has_volumes:
-            guard_data_disks(self.node, read_member_disks(context, address))
+            guard_data_disks(context, self.node, read_member_disks(context, address))
         config = self.generate_config(context)
         if any(changes_network(edit) for edit in diffs):
             try_network_changes(context, self.step.title, address, config)

@@ -134,8 +134,8 @@ def _check_contents(machine: str, disk: BlockDevice) -> CheckResult:
     return OccupiedDisk(check_id, "fail", f"{disk} {state}, and installing Talos would erase it", fix, name)
 
 
-def _check_overwrite(disk_settings: DiskSettings, disks: Sequence[BlockDevice]) -> CheckResult | None:
-    """Fail if a volume that does not exist yet could be created over unrecognized partitions."""
+def _list_unrecognized_disks(disk_settings: DiskSettings, disks: Sequence[BlockDevice]) -> list[BlockDevice]:
+    """Return the data disks without a known format that a volume which does not exist yet may be created on."""
     if not any(disk.system for disk in disks):
         install_disks = _find_install_disks(disk_settings, disks)
         disks = [disk for disk in disks if disk not in install_disks]
@@ -147,15 +147,24 @@ def _check_overwrite(disk_settings: DiskSettings, disks: Sequence[BlockDevice]) 
     # The selector of a patch's volume is not evaluated, so it is taken to match every disk.
     labels = {label for disk in disks for label in disk.contents}
     has_new_patched_volume = not labels.issuperset(disk_settings.patched_volumes)
-    problems = []
-    for disk in disks:
-        has_unrecognized_partitions = disk.partitions and not disk.signature
-        if not has_unrecognized_partitions or disk.readonly or disk.system:
-            continue
-        if has_new_patched_volume or any(matches(disk) for matches in disk_predicates):
-            problems.append(
-                f"{disk} has partitions ({', '.join(disk.contents)}) but no partition table that Talos recognizes"
-            )
+    unrecognized = [disk for disk in disks if not (disk.signature or disk.readonly or disk.system)]
+    if has_new_patched_volume:
+        return unrecognized
+    return [disk for disk in unrecognized if any(matches(disk) for matches in disk_predicates)]
+
+
+def list_formattable_disks(disk_settings: DiskSettings, disks: Sequence[BlockDevice]) -> tuple[str, ...]:
+    """Describe the data disks that Talos may format. It takes whole-disk NTFS or mdraid for a blank disk."""
+    return tuple(sorted(map(str, _list_unrecognized_disks(disk_settings, disks))))
+
+
+def _check_overwrite(disk_settings: DiskSettings, disks: Sequence[BlockDevice]) -> CheckResult | None:
+    """Fail if a volume that does not exist yet could be created over unrecognized partitions."""
+    problems = [
+        f"{disk} has partitions ({', '.join(disk.contents)}) but no partition table that Talos recognizes"
+        for disk in _list_unrecognized_disks(disk_settings, disks)
+        if disk.partitions
+    ]
     if not problems:
         return None
     detail = f"{'; '.join(problems)}; creating a user volume could overwrite them"
@@ -167,12 +176,23 @@ def _is_still_probing(disks: Sequence[BlockDevice]) -> bool:
     return any(disk.partitions and disk.signature is None for disk in disks)
 
 
-def guard_data_disks(disk_settings: DiskSettings, disks: Sequence[BlockDevice]) -> None:
-    """Raise `StepFailed` if configuring the user volumes could overwrite partitions on a data disk."""
+def guard_data_disks(
+    context: OperationContext, disk_settings: DiskSettings, disks: Sequence[BlockDevice]
+) -> None:
+    """Raise `StepFailed` if the user volumes could overwrite partitions, or a disk that the approval does not name."""
+    machine = disk_settings.hostname
     if failed := _check_overwrite(disk_settings, disks):
-        raise StepFailed(
-            f"{disk_settings.hostname}: {failed}", "retry" if _is_still_probing(disks) else "needs-you"
-        )
+        raise StepFailed(f"{machine}: {failed}", "retry" if _is_still_probing(disks) else "needs-you")
+    approved = context.formattable_disks.get(machine)
+    if approved is None:
+        return
+    for disk in _list_unrecognized_disks(disk_settings, disks):
+        if str(disk) not in approved:
+            raise StepFailed(
+                f"{machine}: Talos could format {disk}, which the approval does not name. Remove the disk, or repeat"
+                " the command and approve the new plan",
+                "retry" if disk.signature is None else "needs-you",
+            )
 
 
 def _check_volumes(disk_settings: DiskSettings, disks: Sequence[BlockDevice]) -> list[CheckResult]:

@@ -11,13 +11,15 @@ from collections.abc import Iterable, Iterator
 from functools import reduce
 
 from meshlab.live import yaml_text
-from meshlab.live.talos.config_layout.folding import REPLACED_FIELDS, list_replacing_kinds
+from meshlab.live.talos import image_factory
+from meshlab.live.talos.config_layout.folding import list_replacing_kinds
 from meshlab.live.talos.config_schema.documents import split_v1alpha1
 from meshlab.live.talos.config_schema.images import set_images
 from meshlab.live.talos.config_schema.minors import get_default_installer, get_minor
 from meshlab.live.talos.machine_config import build_flannel_patch, build_patch_base
 from meshlab.live.talos.patch import Document, apply_patch_document, parse_documents
 from meshlab.live.talos.settings import ClusterSettings, NodeSettings
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.machine_settings import PlannedCluster, PlannedNode
 from meshlab.provision.systems.talos.patches.generated import (
     build_cluster_patch,
@@ -41,6 +43,7 @@ def list_change_commands(cluster: PlannedCluster) -> list[str]:
     """Return the commands that upgrade or reconfigure a running machine."""
     talosctl = "talosctl --talosconfig=talosconfig"
     return [
+        "# Before each machine, wait until every pod of the chains and of Vault is Ready.",
         "# For another Talos or other extensions, one machine at a time. IMAGE is `install.image` in talos/NAME.yaml.",
         f"{talosctl} upgrade --nodes ADDRESS --image IMAGE",
         "# For another Kubernetes, once, on a control-plane node. Do this before you apply a config.",
@@ -98,10 +101,28 @@ def format_talosctl_command(cluster: PlannedCluster, node: PlannedNode, patch_fi
     return shlex.join([*words, *(f"--config-patch=@{file}" for file in patch_files)])
 
 
-def describe_unmoved_settings(node: PlannedNode) -> Iterator[str]:
-    """Yield the generated settings that the user must move into the Talos 1.14 documents of their patches."""
-    for kind in sorted(list_replacing_kinds(list_node_documents([node])) & _KINDS_WITH_KEYS):
-        yield f"{kind} replaces {', '.join(REPLACED_FIELDS[kind])}: move any such generated settings into it"
+def require_exportable(node: PlannedNode) -> None:
+    """Raise `CannotPlan` if the config from talosctl would lack something that the spec asks for."""
+    if kinds := sorted(list_replacing_kinds(list_node_documents([node])) & _KINDS_WITH_KEYS):
+        raise CannotPlan(
+            f"{node.hostname}: a patch has {kinds[0]}, which needs the service account's key, and an export has no"
+            " keys. Write that patch with the fields of the v1alpha1 document, or use `meshlab apply`"
+        )
+
+
+def build_schematic_files(node: PlannedNode) -> dict[str, str]:
+    """Return the schematic of the machine's installer by file name, if meshlab derived it from extensions."""
+    if not node.schematic_extensions:
+        return {}
+    schematic = image_factory.compute_schematic_id(node.schematic_extensions)
+    return {
+        f"talos/schematics/{schematic[:12]}.yaml": image_factory.format_schematic(node.schematic_extensions)
+    }
+
+
+def format_upload_command(schematic_file: str) -> str:
+    """Return the command that registers a schematic. Image Factory serves no image for an unknown one."""
+    return f"curl --fail --data-binary @{schematic_file} {image_factory.SCHEMATICS_URL}"
 
 
 def describe_export_differences(node: PlannedNode) -> Iterator[str]:
@@ -109,11 +130,6 @@ def describe_export_differences(node: PlannedNode) -> Iterator[str]:
     yield "The registry logins of a target file are not exported"
     if node.install_disk:
         yield "Install disks are not inspected: the installer erases whatever they hold"
-    if node.schematic_extensions:
-        extensions = ", ".join(node.schematic_extensions)
-        yield f"{node.install_image} exists once Image Factory has a schematic with {extensions}"
-    if node.encrypt_volumes:
-        yield f"{node.hostname}: user volumes are not encrypted, because that needs Omni's KMS URL"
 
 
 def _build_own_patch(cluster: ClusterSettings, node: NodeSettings) -> list[Document]:
@@ -143,11 +159,10 @@ def _build_layout_patch(
     """Return the patch that moves generated settings into the Talos 1.14 documents that the user's patches have."""
     from meshlab.provision.systems.talos.patches.validation import build_placeholder_bundle
 
-    movable = [patch for patch in patches if patch.get("kind") not in _KINDS_WITH_KEYS]
-    if not list_replacing_kinds(movable):
+    if not list_replacing_kinds(patches):
         return []
     before = build_patch_base(build_placeholder_bundle(), cluster, node, [])
-    main_after, *others_after = build_patch_base(build_placeholder_bundle(), cluster, node, movable)
+    main_after, *others_after = build_patch_base(build_placeholder_bundle(), cluster, node, patches)
     deletions = _build_deletions(before[0], main_after)
     moved = [document for document in others_after if document not in before]
     return [deletions, *moved] if deletions else moved

@@ -1,29 +1,63 @@
-"""Identify a machine by its console fingerprint before it is sent the keys of the whole cluster."""
+"""Identify a machine by its certificate's fingerprint before it is sent the keys of the whole cluster."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
+from meshlab.live.errors import NoRouteError
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
+from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S
+
+
+def read_fingerprint(context: OperationContext, address: str) -> str:
+    """Return the fingerprint that the target file states, or else that of the machine in maintenance mode, if any."""
+    from meshlab.live.talos.errors import TalosError
+
+    if stated := context.target.fingerprints.get(address):
+        return stated
+    try:
+        with context.connections.talos(address, maintenance=True, timeout_s=PROBE_TIMEOUT_S) as client:
+            client.talos_version()
+            return client.server_fingerprint
+    except NoRouteError, TalosError:
+        return ""
+
+
+def require_approved(context: OperationContext, machine: str, identity: str) -> None:
+    """Raise `StepFailed` unless the run's approval shows this fingerprint or UUID for the machine."""
+    if context.key_recipients is None:  # The plan is from a release that recorded none.
+        return
+    approved = next((item.identity for item in context.key_recipients if item.machine == machine), "")
+    if identity == approved or not (approved or context.target.real):
+        return
+    raise StepFailed(
+        f"{machine} gets no keys: it identifies itself as {identity}, but the approval names {approved or 'nothing'}"
+        " for it. Repeat the command, and compare the new plan with the machine's console before you approve it",
+        "needs-you",
+    )
 
 
 def resolve_fingerprint(
-    context: OperationContext, address: str, launch_steps: Sequence[str], description: str
+    context: OperationContext, machine: str, address: str, launch_steps: Sequence[str], description: str
 ) -> str:
-    """Return an unconfigured machine's certificate fingerprint, from the target file or its EC2 console.
+    """Return the fingerprint that an unconfigured machine must have: the stated, the approved or its EC2 console's.
 
-    The first of `launch_steps` creates the instance. An on-premises machine has none, and meshlab cannot read its
-    console, so the result is empty unless the target file has it.
+    The first of `launch_steps` creates the instance. An on-premises machine has none.
 
     Raises
     ------
     StepFailed
-        Access to the EC2 console was denied, or it showed no fingerprint before the timeout.
+        The machine is not the approved one, or the EC2 console showed no fingerprint.
     """
-    configured = context.target.fingerprints.get(address, "")
-    if configured or not launch_steps:
-        return configured
+    if stated := context.target.fingerprints.get(address):
+        return stated
+    if not launch_steps:
+        fingerprint = read_fingerprint(context, address)
+        if not fingerprint:
+            raise StepFailed(f"no response from {address}", "retry", silent=True)
+        require_approved(context, machine, fingerprint)
+        return fingerprint
     instance = str(context.require_result(launch_steps[0])["id"])
     result = context.wait_until(
         lambda: _read_console_fingerprint(context, instance, address),

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.live.talos import image_factory
 from meshlab.live.talos.config_schema.minors import get_default_installer
 from meshlab.live.talos.extensions import (
@@ -22,7 +23,6 @@ from meshlab.live.talos.extensions import (
 )
 from meshlab.live.talos.resources import PLATFORM_METADATA, SECURITY_STATE
 from meshlab.model import Machine, Topology
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.spec.talos_options import resolve_talos_options
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan

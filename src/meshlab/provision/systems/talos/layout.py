@@ -13,9 +13,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from meshlab.base import units
 from meshlab.live.checks import CheckResult
 from meshlab.live.talos.disks import BlockDevice, Partition
-from meshlab.model import Disk, Machine, units
+from meshlab.model import Disk, Machine
 from meshlab.model.hardware.volume_layout import PlacedVolume, place_volumes
 from meshlab.provision.plan.builder import MIB, PlanBuilder
 from meshlab.provision.plan.machine_settings import (

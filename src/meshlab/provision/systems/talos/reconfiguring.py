@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import time
 
+from meshlab.base.units import humanize_duration
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos.apply_modes import without_reboot_changes
 from meshlab.live.talos.patch import parse_documents
 from meshlab.live.talos.resources import MACHINE_STATUS
-from meshlab.model.units import humanize_duration
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors

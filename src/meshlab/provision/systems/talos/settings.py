@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from meshlab.live.registry_auth import read_logins
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.components import Versions
 from meshlab.model.components.settings import ETCD_METRICS_FLAGS, VXLAN_OVERHEAD_BYTES
@@ -27,6 +26,7 @@ from meshlab.provision.systems.talos.patches.resolution import (
     resolve_patches,
     sets_time_servers,
 )
+from meshlab.provision.systems.talos.required_images import list_used_logins
 from meshlab.provision.systems.talos.versions import select_config_images
 
 KUBESPAN_PORT = 51820
@@ -68,7 +68,7 @@ def build_cluster_settings(builder: PlanBuilder) -> PlannedCluster:
         etcd_advertised_subnets=tuple(topology.settings.advertised_subnets),
         etcd_extra_args=_build_etcd_flags(topology),
         time_servers=_select_time_servers(builder),
-        registry_logins=tuple(read_logins(builder.target.registry_auth_file)),
+        registry_logins=list_used_logins(builder),
         images=select_config_images(builder),
         flannel_policies=_validate_flannel_policies(topology.versions),
         flannel_mtu=_get_flannel_mtu(topology),
@@ -101,13 +101,11 @@ def uses_kubespan(builder: PlanBuilder) -> bool:
 
 
 def _validate_flannel_policies(versions: Versions) -> bool:
-    from meshlab.live.talos.config_schema.minors import NETWORK_POLICIES_KEY, get_minor
-
     if versions.flannel_policies and versions.cni != "flannel":
         raise CannotPlan(f"versions: flannel-policies requires cni: flannel, got {versions.cni}")
-    if versions.flannel_policies and NETWORK_POLICIES_KEY in get_minor(versions.talos).unsupported_keys:
+    if versions.flannel_policies and not versions.can_use_flannel_policies:
         raise CannotPlan(f"versions: flannel-policies needs Talos 1.13 or later, not {versions.talos}")
-    return versions.flannel_policies
+    return versions.uses_flannel_policies
 
 
 def _get_flannel_mtu(topology: Topology) -> int:

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from meshlab.base import units
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.live.checks import CheckResult
-from meshlab.model import Machine, Topology, units
+from meshlab.model import Machine, Topology
 from meshlab.model.components import is_specified
 from meshlab.model.hardware.volume_layout import place_volumes
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.provision.plan.builder import MIB, CannotPlan, PlanBuilder
 from meshlab.provision.systems.talos.layout import (
     DEFAULT_EBS_SIZE,

@@ -58,6 +58,11 @@ def add_talos_steps(builder: PlanBuilder) -> None:
     if builder.mode == "omni":
         return _add_volume_waits(builder)
     topology = builder.topology
+    if topology.orchestrator and topology.orchestrator.disk_encryption:
+        raise CannotPlan(
+            "`orchestrator.disk-encryption` needs Omni's keys, so direct mode would encrypt nothing. Use --mode omni,"
+            " or set it to false and encrypt the volumes with a patch"
+        )
     control_plane = builder.control_plane
     credentials = "strongbox/talosconfig"
     control_plane_steps = [
@@ -203,7 +208,7 @@ def _add_config_steps(builder: PlanBuilder, machine: Machine, credentials: str, 
         preconditions=(
             "the node's certificate matches the fingerprint on its EC2 console"
             if in_cloud
-            else "the node's certificate matches the fingerprint in the target file, if set",
+            else "the node's certificate matches the fingerprint in the approval",
         ),
         effects=(Effect(machine.name, during=State.BOOTING, after=State.UP),),
     )

@@ -13,7 +13,7 @@ from meshlab.review.compatibility import parse_version
 
 KUBERNETES_IMAGE_PATHS = frozenset(image.path for image in KUBERNETES_IMAGES.values())
 """Config paths that set the Kubernetes version. `install.image` is omitted: it only affects the next installation."""
-_POD_IMAGES = ("probe", "kms-plugin", "initial-data")
+_POD_IMAGES = ("probe", "kms-plugin", "initial-data", "backup", "talosctl")
 
 
 def select_config_images(builder: PlanBuilder) -> dict[str, str]:

@@ -10,15 +10,17 @@ import base64
 import hashlib
 import json
 import re
+import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
+from meshlab.base.errors import InputError
+from meshlab.base.parsing import read_text
 from meshlab.live.clients import BOUND_VAULT_TOKEN
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
-from meshlab.model.errors import InputError
-from meshlab.model.parsing import read_text
 from meshlab.provision.state.secret_store import SecretStore
+from meshlab.provision.state.snapshot_store import is_scheduled, parse_snapshot_time
 from meshlab.provision.systems.outcome import StepFailed
 
 if TYPE_CHECKING:
@@ -30,6 +32,8 @@ PENDING_KEYS = "vault keys to come"
 PREVIOUS_KEYS_PREFIX = "vault earlier keys"
 SEAL_MIGRATION_FLAG = "vault seal to come"
 """This entry exists from before the first pod restarts with a new seal until the migration ends."""
+_KEY_CHANGES = "vault key changes"
+"""One line for each change of the current key set: its Unix time, and the fingerprint of the set that it replaced."""
 ROOT_REVOKED = "vault root token revoked"
 _LOGIN_GUIDE = "docs/vault.md explains how to get one"
 
@@ -144,6 +148,7 @@ def promote_pending_keys(store: SecretStore) -> None:
             _get_next_archive_name(store): store.require(INIT_REPLY),
             INIT_REPLY: store.require(PENDING_KEYS),
             PENDING_KEYS: None,
+            **_record_change(store),
         }
     )
 
@@ -161,6 +166,7 @@ def record_seal_migration(store: SecretStore) -> None:
         {
             _get_next_archive_name(store): store.require(INIT_REPLY),
             INIT_REPLY: Secret(json.dumps(new_reply), name=INIT_REPLY),
+            **_record_change(store),
         }
     )
 
@@ -208,9 +214,34 @@ def find_by_fingerprint(store: SecretStore, fingerprint: str) -> str:
     return ""
 
 
-def get_snapshot_fingerprint(snapshot: str) -> str:
-    """Return the fingerprint of a stored snapshot's key set, with which its name ends."""
-    return snapshot.rpartition("-")[2]
+def get_snapshot_fingerprint(store: SecretStore, snapshot: str) -> str:
+    """Return the fingerprint of a stored snapshot's key set, with which its name ends.
+
+    The cluster knows no fingerprint, so a scheduled snapshot has that of the key set that was current at its time.
+    """
+    taken_at = parse_snapshot_time(snapshot)
+    if not (taken_at and is_scheduled(snapshot)):
+        return snapshot.rpartition("-")[2]
+    for changed_at, replaced in map(str.split, _read_changes(store).splitlines()):
+        if taken_at.timestamp() < int(changed_at):
+            return replaced
+    return fingerprint_keys(get_current_keys(store))
+
+
+def find_snapshot_keys(store: SecretStore, snapshot: str) -> str:
+    """Return the entry name of a stored snapshot's key set, or an empty string."""
+    return find_by_fingerprint(store, get_snapshot_fingerprint(store, snapshot))
+
+
+def _read_changes(store: SecretStore) -> str:
+    changes = store.get(_KEY_CHANGES)
+    return changes.reveal_text() if changes else ""
+
+
+def _record_change(store: SecretStore) -> dict[str, Secret[str]]:
+    """Return the update that records that the current key set is replaced now."""
+    line = f"{int(time.time())} {fingerprint_keys(get_current_keys(store))}\n"
+    return {_KEY_CHANGES: Secret(_read_changes(store) + line, name=_KEY_CHANGES)}
 
 
 def export_previous_keys(store: SecretStore) -> dict[str, Secret[bytes]]:
@@ -222,4 +253,6 @@ def export_previous_keys(store: SecretStore) -> dict[str, Secret[bytes]]:
 def revert_to_key_set(store: SecretStore, name: str) -> None:
     """Atomically swap a previous key set with the current one."""
     if name != INIT_REPLY:
-        store.update({name: store.require(INIT_REPLY), INIT_REPLY: store.require(name)})
+        store.update(
+            {name: store.require(INIT_REPLY), INIT_REPLY: store.require(name), **_record_change(store)}
+        )

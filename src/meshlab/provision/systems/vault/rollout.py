@@ -180,6 +180,7 @@ def _add_rollout(builder: PlanBuilder, context: OperationContext) -> None:
         outdated = list(servers.pods) if will_change else servers.list_outdated()
     except StepFailed, SecretStoreError:  # the StatefulSet's own step reports this
         return
+    _require_quorum_of_voters(desired["replicas"], servers.stateful_set["spec"]["replicas"])
     previous = ServerImage.from_pod(servers.stateful_set["spec"]["template"])
     if not servers.pods:  # scaled to zero, so only the template says what wrote the data
         require_compatible_image(image, [previous])
@@ -204,6 +205,15 @@ def _add_rollout(builder: PlanBuilder, context: OperationContext) -> None:
     builder.steps[builder.steps.index(steps[STATEFUL_SET_STEP])] = step
     if not obstacle:
         _add_updates(builder, servers, running)
+
+
+def _require_quorum_of_voters(desired: int, current: int) -> None:
+    """A removed pod stays a voter in Vault's Raft configuration."""
+    if desired <= current // 2:
+        raise CannotPlan(
+            f"Vault would keep {desired} of its {current} voters, which is no quorum. Restore `replicas`. Or first"
+            " remove the last pods with `vault operator raft remove-peer`, and scale the StatefulSet down"
+        )
 
 
 def _add_snapshot(

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from meshlab.model.units import humanize_duration
+from meshlab.base.units import humanize_duration
 from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.connections import VAULT_AUTHORITY

@@ -11,8 +11,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from meshlab.base.units import humanize_bytes
 from meshlab.live.secret import Secret
-from meshlab.model.units import humanize_bytes
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.settings import setting
@@ -115,7 +115,7 @@ class RestoreVaultSnapshot(VaultOperation):
         store = context.secret_store
         key_set_name = ""  # the key set of a file is unknown
         if self.snapshot_name:
-            key_set_name = keys.find_by_fingerprint(store, keys.get_snapshot_fingerprint(self.snapshot_name))
+            key_set_name = keys.find_snapshot_keys(store, self.snapshot_name)
         if self._is_uninitialized(context):
             self._initialize_and_restore(context)
         elif TEMPORARY_KEYS in store:
@@ -241,7 +241,7 @@ class VerifyVaultRestore(VaultOperation):
     destroys = Destroys.NOTHING
 
     snapshot_name: str = setting(key="copy", default="")
-    """Empty for a snapshot from a file."""
+    """Empty for a scheduled snapshot, or one from a file."""
 
     def permissions(self) -> set[Permission]:
         return super().permissions() | allow_vault("read", MARKER_PATH)
@@ -251,7 +251,7 @@ class VerifyVaultRestore(VaultOperation):
 
     def perform(self, context: OperationContext) -> Result:
         token = tokens.select_restored_token(context, self.pods)
-        holds, message = True, "a snapshot from a file has no marker to verify"
+        holds, message = True, "only a snapshot from `--snapshot vault` has a marker to verify"
         if self.snapshot_name:
             marker = self._read_marker(context, token)
             holds = marker == self.snapshot_name

@@ -28,7 +28,6 @@ from meshlab.provision.systems.vault.configuration import (
     EnableAudit,
     EnableKvEngine,
     KubernetesAuth,
-    RevokeRoot,
     WriteVaultPolicy,
 )
 from meshlab.provision.systems.vault.initialization import InitializeVault, SetVaultDataDirectory
@@ -43,6 +42,7 @@ from meshlab.review.vault import find_auto_unseal_obstacle
 
 STATEFUL_SET_STEP = "kubernetes/vault-statefulset"
 PODS_STEP = "kubernetes/vault-pods"
+SNAPSHOT_ROLE_STEP = "vault/may-save"
 _TLS_STEP = "kubernetes/vault-tls"
 INIT_DURATION = StepDuration(3.0, 0.4, 2.0)
 UNSEAL_DURATION = StepDuration(5.0, 0.5, 3.0)
@@ -51,10 +51,6 @@ FIRST_SNAPSHOT_DURATION = StepDuration(8.0, 0.4, 8.0)
 CERTIFICATE_RELOAD_DURATION = StepDuration(2.0, 0.5, 0.3)
 VAULT_CALL_DURATION = StepDuration(0.3, 0.4, 0.1)
 _CHAINS_POLICY = 'path "kv/data/chains/*" {\n  capabilities = ["read"]\n}\n'
-_LOCKOUT_CAUTION = (
-    "Set up an admin login first. From Vault 2.0 and OpenBao 2.5.3, key shares alone cannot generate a root token"
-    " unless configured to (`enable_unauthenticated_access`, `disable_unauthed_generate_root_endpoints`)"
-)
 _IMAGE_NEEDING_IPC_LOCK = ("vault", (2, 0, 1))
 """The only image whose binary has `cap_ipc_lock` set (hashicorp/vault issue 31919; reverted in 2.0.2)."""
 
@@ -196,13 +192,13 @@ def _add_maintenance_volumes(builder: PlanBuilder, workload: Workload) -> list[s
     return volume_steps
 
 
-def _add_snapshot_steps(builder: PlanBuilder, workload: Workload, audit_step: str) -> list[str]:
-    """Add the steps for scheduled snapshots, if specified. Return the ids of those that need a Vault token."""
-    if not workload.snapshot_storage:
-        return []
+def _add_snapshot_steps(builder: PlanBuilder, workload: Workload, audit_step: str) -> None:
+    """Add the steps for scheduled snapshots, if specified."""
+    if not (workload.snapshot_storage or builder.topology.backups):
+        return
     pods = vault.list_pod_names(workload.replicas)
     permission_step = builder.add(
-        "vault/may-save",
+        SNAPSHOT_ROLE_STEP,
         AllowSnapshots(pods=pods),
         title="Allow Vault pods to take snapshots",
         why="Vault pods log in with their TLS certificate, which works while Kubernetes is down, and can only"
@@ -210,6 +206,8 @@ def _add_snapshot_steps(builder: PlanBuilder, workload: Workload, audit_step: st
         duration=VAULT_CALL_DURATION,
         needs=[audit_step],
     )
+    if not workload.snapshot_storage:
+        return
     builder.add(
         "vault/saved",
         WaitForSnapshots(pods=pods, every_s=round(workload.snapshot_every)),
@@ -219,7 +217,6 @@ def _add_snapshot_steps(builder: PlanBuilder, workload: Workload, audit_step: st
         needs=[permission_step],
         reads=(permission_step,),
     )
-    return [permission_step]
 
 
 def add_vault_steps(builder: PlanBuilder, *, pinned: bool = False, first_directory: int = 1) -> None:
@@ -248,18 +245,8 @@ def add_vault_steps(builder: PlanBuilder, *, pinned: bool = False, first_directo
     )
     listening_step = _add_startup_steps(builder, workload)
     unseal_steps = _add_init_steps(builder, workload, listening_step)
-    autopilot_step, voters_step = _add_raft_steps(builder, workload, unseal_steps)
-    configuration_steps = _add_configuration_steps(builder, workload, autopilot_step)
-    if builder.revoke_root:
-        builder.add(
-            "vault/revoke-root",
-            RevokeRoot(pods=vault.list_pod_names(workload.replicas)),
-            title="Revoke Vault's root token",
-            why="Permanently invalidates the root token, which has unlimited access to Vault.",
-            duration=VAULT_CALL_DURATION,
-            needs=[voters_step, *configuration_steps],
-            caution=_LOCKOUT_CAUTION,
-        )
+    autopilot_step = _add_raft_steps(builder, workload, unseal_steps)
+    _add_configuration_steps(builder, workload, autopilot_step)
 
 
 def _require_supported_server(builder: PlanBuilder, workload: Workload) -> None:
@@ -451,8 +438,8 @@ def _add_init_steps(builder: PlanBuilder, workload: Workload, listening_step: st
     ]
 
 
-def _add_raft_steps(builder: PlanBuilder, workload: Workload, unseal_steps: list[str]) -> tuple[str, str]:
-    """Add and return the steps that configure autopilot and wait for the voters."""
+def _add_raft_steps(builder: PlanBuilder, workload: Workload, unseal_steps: list[str]) -> str:
+    """Add the steps that configure autopilot and wait for the voters. Return the first."""
     replicas = workload.replicas
     pods = vault.list_pod_names(replicas)
     group = _find_raft_group(builder, workload)
@@ -467,7 +454,7 @@ def _add_raft_steps(builder: PlanBuilder, workload: Workload, unseal_steps: list
         duration=VAULT_CALL_DURATION,
         needs=unseal_steps,
     )
-    voters_step = builder.add(
+    builder.add(
         "vault/voters",
         WaitForVaultVoters(pods=pods),
         title=f"Wait for {replicas} Vault voters",
@@ -476,11 +463,11 @@ def _add_raft_steps(builder: PlanBuilder, workload: Workload, unseal_steps: list
         needs=[autopilot_step],
         effects=(Effect("vault", after=State.UP),),
     )
-    return autopilot_step, voters_step
+    return autopilot_step
 
 
-def _add_configuration_steps(builder: PlanBuilder, workload: Workload, autopilot_step: str) -> list[str]:
-    """Add auditing, the secrets engine, logins and snapshots. Return the last steps that need a Vault token."""
+def _add_configuration_steps(builder: PlanBuilder, workload: Workload, autopilot_step: str) -> None:
+    """Add auditing, the secrets engine, logins and snapshots."""
     pods = vault.list_pod_names(workload.replicas)
     audit_step = builder.add(
         "vault/audit",
@@ -498,7 +485,7 @@ def _add_configuration_steps(builder: PlanBuilder, workload: Workload, autopilot
         duration=VAULT_CALL_DURATION,
         needs=[audit_step],
     )
-    engine_step = builder.add(
+    builder.add(
         "vault/kv",
         EnableKvEngine(pods=pods),
         title="Enable the KV secrets engine",
@@ -506,7 +493,7 @@ def _add_configuration_steps(builder: PlanBuilder, workload: Workload, autopilot
         duration=VAULT_CALL_DURATION,
         needs=[audit_step],
     )
-    auth_step = builder.add(
+    builder.add(
         "vault/kubernetes-auth",
         build_kubernetes_auth(pods),
         title="Enable Vault's Kubernetes auth method",
@@ -514,4 +501,4 @@ def _add_configuration_steps(builder: PlanBuilder, workload: Workload, autopilot
         duration=VAULT_CALL_DURATION,
         needs=[policy_step],
     )
-    return [engine_step, auth_step, *_add_snapshot_steps(builder, workload, audit_step)]
+    _add_snapshot_steps(builder, workload, audit_step)

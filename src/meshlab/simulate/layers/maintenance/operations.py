@@ -17,9 +17,9 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
-from meshlab.model.units import humanize_duration
 from meshlab.simulate.layers.event_loop import EventLoop, Routine, Wait
 from meshlab.simulate.layers.maintenance.evictions import EvictionApi, NodePod, Refusal
 from meshlab.simulate.layers.maintenance.records import Block, BlockReason, NodeMaintenance

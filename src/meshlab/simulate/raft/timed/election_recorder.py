@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 
-from meshlab.model.units import humanize_duration
+from meshlab.base.units import humanize_duration
 from meshlab.simulate.raft.messages import NOBODY
 from meshlab.simulate.raft.state import RaftRole
 from meshlab.simulate.raft.timed.environment import ElectionEvent, Leadership

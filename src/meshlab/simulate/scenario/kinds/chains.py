@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.components import Component, Workload
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_duration
 from meshlab.simulate.scenario.kinds.interface import (
     Effects,
     FaultArguments,

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Literal, Protocol
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.components import Component
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_duration
 
 Window = tuple[float, float, str]
 """(start, end, cause), with times in seconds. An infinite end means that the fault is never repaired."""

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.components import Component, Service
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_duration
 from meshlab.simulate.scenario.kinds.interface import Effects, FaultArguments, FaultKind, FaultProblem
 from meshlab.simulate.scenario.kinds.machines import MachineFaultKind
 

@@ -9,8 +9,8 @@ import math
 from collections.abc import Iterator
 from typing import Any
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.components import Component, Host, Machine, MachineGroup, Site, Zone
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.topology import Topology
 from meshlab.simulate.scenario.kinds.interface import (
     Effects,

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from itertools import combinations
 from typing import Any
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.components import Component, Host, Machine, MachineGroup, Site, Zone
 from meshlab.model.network.internet import find_link_sites, get_internet_routes
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_duration
 from meshlab.simulate.scenario.kinds.interface import (
     INTERNET,
     Effects,

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.components import Component, Machine, RaftGroup, Service, Workload
 from meshlab.model.failover import initial_placement
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.topology import Topology
 from meshlab.simulate.scenario.kinds.interface import KUBELET, FaultProblem, Process
 

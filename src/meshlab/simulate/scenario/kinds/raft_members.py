@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import ClassVar
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.components import Component, RaftGroup, Workload
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_duration
 from meshlab.simulate.scenario.kinds.interface import (
     KUBELET,
     Effects,

@@ -9,8 +9,11 @@ from meshlab.model import Topology
 from meshlab.provision.plan.data_loss import format_consent, format_data_losses, list_last_copies
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.applied_spec import find_spec_edits
+from meshlab.provision.run.approval_summary import format_hardware
 from meshlab.provision.run.change_summary import format_plan_changes
 from meshlab.provision.state.approval import format_approval_phrase, split_phrase
+from meshlab.provision.systems.kubernetes.images import describe_withdrawn_logins
+from meshlab.provision.systems.kubernetes.network_policies import describe_new_policies
 from meshlab.views.tables import render_changes
 
 if TYPE_CHECKING:
@@ -18,10 +21,15 @@ if TYPE_CHECKING:
 
 
 def render_plan_changes(plan: Plan, topology: Topology, target: Target) -> str:
-    """Return what a plan changes, as `meshlab plan` prints it."""
+    """Return what a plan changes and the machines and disks that it takes, as `meshlab plan` prints it."""
     if plan.empty:
         return ""
-    return render_changes(format_plan_changes(plan, find_spec_edits(plan, topology, target)))
+    changes = format_plan_changes(plan, find_spec_edits(plan, topology, target))
+    html = render_changes([*changes, *describe_new_policies(plan), *describe_withdrawn_logins(plan)])
+    # The block of changes scrolls, and would hide the identities that the user must compare.
+    if hardware := "<br>".join(map(escape, format_hardware(plan))):
+        html += f'<div class="meshlab-words">{hardware}</div>'
+    return html
 
 
 def render_approval_prompt(plan: Plan, typed: str, has_started: bool) -> str:

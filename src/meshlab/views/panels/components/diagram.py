@@ -11,9 +11,9 @@ from typing import Any
 import anywidget
 import traitlets
 
+from meshlab.base.messages.sanitize import join_truncated, sanitize_text
+from meshlab.base.units import humanize_duration
 from meshlab.model import Interval, State, Timeline, Topology
-from meshlab.model.messages.sanitize import join_truncated, sanitize_text
-from meshlab.model.units import humanize_duration
 from meshlab.views.panels.components.playback import compute_pace
 from meshlab.views.shortlist import list_service_rows
 from meshlab.views.state_badges import STATE_SYMBOLS, make_state_cell

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model import State, Topology
 from meshlab.model.health.forks import assume_upgraded
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.provision.guard.plan_evaluation import find_uncreated_components
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.effects import resolve_components, resolve_effects
-from meshlab.simulate import compute_steady_state
+from meshlab.simulate.run.steady_state import compute_steady_state
 from meshlab.views.panels.components.run_status import COMPLETED_STATES
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from meshlab.base.units import humanize_duration
 from meshlab.model import Link, Topology
-from meshlab.model.units import humanize_duration
 
 ADDED_LATENCY_S, PACKET_LOSS = 0.2, 0.02
 """Extra one-way latency and packet loss ratio of a degraded link."""

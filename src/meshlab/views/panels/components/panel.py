@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from functools import wraps
 from typing import TYPE_CHECKING, Any, cast
 
-from meshlab.reporting.html import render_message
+from meshlab.base.reporting.html import render_message
 
 if TYPE_CHECKING:
     import ipywidgets as widgets

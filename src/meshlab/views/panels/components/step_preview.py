@@ -25,7 +25,7 @@ from meshlab.provision.run.stops import is_irreversible
 from meshlab.provision.systems.effects import resolve_effects
 from meshlab.provision.systems.operations import OPERATIONS
 from meshlab.provision.systems.permissions import format_permissions
-from meshlab.simulate import compute_steady_state
+from meshlab.simulate.run.steady_state import compute_steady_state
 from meshlab.views.state_badges import STATE_SYMBOLS
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from pathlib import Path
 import anywidget
 import traitlets
 
-from meshlab.reporting.html import Cell, html_table
+from meshlab.base.reporting.html import Cell, html_table
 
 STEP_SYMBOLS = {
     "waiting": "○",

@@ -10,9 +10,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from itertools import chain, pairwise
 
-from meshlab.model.masking.encodings import LogContent
-from meshlab.model.masking.kubernetes import MAX_SECRET_BYTES
-from meshlab.model.masking.scanner import KEY_ARRAY, MARKED_RUN_PATTERN, WITHHELD, WITHHELD_LABEL, Scanner
+from meshlab.base.masking.encodings import LogContent
+from meshlab.base.masking.kubernetes import MAX_SECRET_BYTES
+from meshlab.base.masking.scanner import KEY_ARRAY, MARKED_RUN_PATTERN, WITHHELD, WITHHELD_LABEL, Scanner
 
 MASK = b"x"
 WINDOW_BYTES = MAX_SECRET_BYTES * 5 // 4

@@ -11,10 +11,11 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mappings
 from meshlab.incident.parse.parsers.chains.limits import SYSTEM_ERRORS, find_exceeded_limit
 from meshlab.incident.parse.parsers.chains.pairs import parse_equals_pairs, parse_field_value
 from meshlab.incident.parse.parsers.classifier import MessageClassifier, normalize_level
-from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_object_list
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord
 from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import parse_iso_timestamp, parse_spelled_duration
 
@@ -179,8 +180,8 @@ def _parse_rpc_result(result: Mapping[str, Any]) -> LogRecord | None:
             f"the validator has version {version}", None, "info", "solana", "", "state", {"version": version}
         )
     if "current" in result and "delinquent" in result:
-        lagging = [str(validator.get("nodePubkey")) for validator in as_object_list(result["delinquent"])]
-        text = f"{len(lagging)} of {len(lagging) + len(as_object_list(result['current']))} validators are delinquent"
+        lagging = [str(validator.get("nodePubkey")) for validator in as_mappings(result["delinquent"])]
+        text = f"{len(lagging)} of {len(lagging) + len(as_mappings(result['current']))} validators are delinquent"
         return LogRecord(text, None, "info", "solana", "", "state", {"delinquent": lagging[:100]})
     context = result.get("context")
     if isinstance(context, dict) and "slot" in context:

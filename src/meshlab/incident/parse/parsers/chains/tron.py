@@ -12,10 +12,11 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mappings
 from meshlab.incident.parse.parsers.chains.limits import SYSTEM_ERRORS, find_exceeded_limit
 from meshlab.incident.parse.parsers.chains.pairs import parse_api_integer, parse_field_value
 from meshlab.incident.parse.parsers.classifier import MessageClassifier, normalize_level
-from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_object_list
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord
 from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import ParsedTimestamp, make_dateless_timestamp, parse_time_of_day
 
@@ -113,7 +114,7 @@ def _parse_node_info(item: Item) -> LogRecord:
     """Parse a ``/wallet/getnodeinfo`` response, which includes the time of the request."""
     time_ms = item.get("currentTimeMillis")
     timestamp = ParsedTimestamp(time_ms / 1000, 1e-3) if isinstance(time_ms, int) else None
-    peers = as_object_list(item.get("peerList"))
+    peers = as_mappings(item.get("peerList"))
     config = item.get("configNodeInfo")
     fields = {
         "block": _parse_block_number(item["block"]),

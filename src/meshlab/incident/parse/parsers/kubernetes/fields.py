@@ -6,7 +6,8 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.interface import as_mapping, as_object_list
+from meshlab.base.parsing.coercion import as_mappings
+from meshlab.incident.parse.parsers.interface import as_mapping
 from meshlab.incident.parse.timestamps import (
     ParsedTimestamp,
     make_yearless_timestamp,
@@ -28,7 +29,7 @@ def get_mapping(item: Mapping[str, Any], name: str) -> Mapping[str, Any]:
 
 def get_objects(item: Mapping[str, Any], name: str) -> list[dict[str, Any]]:
     """Return the objects of a nested list."""
-    return as_object_list(item.get(name))
+    return as_mappings(item.get(name))
 
 
 def parse_kubernetes_time(value: object) -> ParsedTimestamp | None:

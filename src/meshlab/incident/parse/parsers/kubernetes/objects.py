@@ -9,6 +9,11 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from meshlab.base.parsing import strip_positions
+from meshlab.importers.snapshot import Record, kubernetes_record
+from meshlab.importers.snapshot.files.descriptions import records_from_description
+from meshlab.importers.snapshot.files.objects import kind_by_shape
+from meshlab.importers.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.incident.parse.parsers.classifier import UNCLASSIFIED
 from meshlab.incident.parse.parsers.interface import Item, LogRecord
 from meshlab.incident.parse.parsers.kubernetes import events
@@ -22,11 +27,6 @@ from meshlab.incident.parse.parsers.kubernetes.fields import (
 from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGE_CLASSIFIER
 from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.timestamps import ParsedTimestamp
-from meshlab.model.parsing import strip_positions
-from meshlab.model.snapshot import Record, kubernetes_record
-from meshlab.model.snapshot.files.descriptions import records_from_description
-from meshlab.model.snapshot.files.objects import kind_by_shape
-from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 
 _POSITIVE_CONDITIONS = frozenset(
     ("Ready", "Available", "Healthy", "Initialized", "Established", "Progressing", "Synced", "Reconciled")

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from meshlab.importers.snapshot.files.export import kind_of_resource
+from meshlab.importers.snapshot.files.internal_layout import convert_list
 from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord
 from meshlab.incident.parse.parsers.kubernetes import audit, events, klog, objects, tables
 from meshlab.incident.parse.parsers.kubernetes.fields import get_mapping
 from meshlab.incident.parse.parsers.shapes import LineShape
-from meshlab.model.snapshot.files.export import kind_of_resource
-from meshlab.model.snapshot.files.internal_layout import convert_list
 
 _WATCH_EVENT_TYPES = ("ADDED", "MODIFIED", "DELETED")
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from meshlab.importers.snapshot import Record
+from meshlab.importers.snapshot.files.tables import row_record
 from meshlab.incident.parse.parsers.classifier import GENERIC_ERROR_CLASSIFIER, UNCLASSIFIED
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.kubernetes.fields import format_subject, parse_integer
@@ -15,8 +17,6 @@ from meshlab.incident.parse.parsers.kubernetes.objects import get_node_role, get
 from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import parse_log_duration
-from meshlab.model.snapshot import Record
-from meshlab.model.snapshot.files.tables import row_record
 
 _RESTART_COUNT_PATTERN = lazy_regex(r"(?P<restarts>\d{1,9})(?: \((?P<ago>\w+) ago\))?$")
 _HEALTHY_STATUSES = frozenset(("Running", "Completed", "Succeeded", "Ready", "Active", "Bound"))

@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from meshlab.importers.snapshot.files.talos import OMNI_STAGES, resource_record
 from meshlab.incident.parse.parsers.etcd import normalize_member_id
 from meshlab.incident.parse.parsers.interface import Item, LogRecord, as_mapping, normalize_keys
 from meshlab.incident.parse.parsers.sidero.machine import format_plain
 from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_go_timestamp, parse_signed_duration
-from meshlab.model.snapshot.files.talos import OMNI_STAGES, resource_record
 
 _UPGRADE_FIELDS = ("phase", "step", "status", "error", "lastupgradeversion", "currentupgradeversion")
 _UPGRADE_PHASES = ("unknown", "upgrading", "done", "failed", "reverting")

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from meshlab.importers.snapshot.files.talos import service_record
 from meshlab.incident.parse.parsers.etcd import normalize_member_id
 from meshlab.incident.parse.parsers.interface import Item, LogRecord
 from meshlab.incident.parse.parsers.sidero.machine import (
@@ -17,7 +18,6 @@ from meshlab.incident.parse.parsers.sidero.machine import (
 from meshlab.incident.parse.parsers.sidero.resources import parse_resource_row
 from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.timestamps import parse_iso_timestamp, parse_log_duration
-from meshlab.model.snapshot.files.talos import service_record
 
 _AGE_SUFFIX_PATTERN = re.compile(r"(?:\((\S+) ago\)|(\S+) ago)$")
 _SERVICE_EVENT = re.compile(r"\[(\w+)\]: (.*)")

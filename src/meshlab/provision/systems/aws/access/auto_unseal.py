@@ -93,6 +93,18 @@ def add_unseal_access_removal(builder: PlanBuilder, *prerequisites: str) -> str:
     return prerequisites[0]
 
 
+def _list_allowed_addresses(builder: PlanBuilder) -> list[str]:
+    """Return the addresses of Vault's machines, or none if every instance is one of them.
+
+    All instances get the role from their launch template, so the pods of the others could use the key too.
+    """
+    vault = builder.find_vault()
+    allowed = [machine for machine in builder.cloud_machines if vault and machine.name in vault.machines]
+    return (
+        sorted(machine.address for machine in allowed) if len(allowed) < len(builder.cloud_machines) else []
+    )
+
+
 def _add_key_and_role(builder: PlanBuilder, *prerequisites: str) -> str:
     name = get_unseal_resource_name(builder)
     key = builder.add(
@@ -107,9 +119,9 @@ def _add_key_and_role(builder: PlanBuilder, *prerequisites: str) -> str:
     )
     return builder.add(
         "aws/vault-role",
-        SealRole(part="vault-role", role_name=name),
+        SealRole(part="vault-role", role_name=name, addresses=_list_allowed_addresses(builder)),
         title="Create the IAM role for Vault auto-unseal",
-        why="Allows only Encrypt, Decrypt and DescribeKey on Vault's KMS key.",
+        why="Allows only Encrypt, Decrypt and DescribeKey on Vault's KMS key, and only from Vault's machines.",
         duration=AWS_CALL_DURATION,
         needs=[key],
         reads=(key,),
@@ -119,11 +131,17 @@ def _add_key_and_role(builder: PlanBuilder, *prerequisites: str) -> str:
 
 @dataclass(kw_only=True)
 class SealRole(AwsOperation):
-    """The auto-unseal role, its policy and an instance profile of the same name. They are found by name."""
+    """The auto-unseal role, its policy and an instance profile of the same name. They are found by name.
+
+    Attributes
+    ----------
+    addresses
+        The private addresses of the instances that may use the key; empty for all that have the role.
+    """
 
     name = "aws.seal-role"
     repeatable = True
-    read_actions = ("iam:GetRole", "iam:GetInstanceProfile")
+    read_actions = ("iam:GetRole", "iam:GetRolePolicy", "iam:GetInstanceProfile")
     create_actions = (
         "iam:CreateRole",
         "iam:TagRole",
@@ -141,6 +159,7 @@ class SealRole(AwsOperation):
     )
 
     role_name: str = setting(key="name")
+    addresses: list[str] = setting(default_factory=list)
 
     def name_resource(self) -> str:
         return f"IAM role {self.role_name}"
@@ -171,6 +190,9 @@ class SealRole(AwsOperation):
 
         if not keys.list_profile_roles(context.connections.aws, resource.id):
             yield FieldDiff("instance profile", None, resource.id)
+        allowed = keys.read_unseal_addresses(context.connections.aws, resource.id)
+        if allowed != self.addresses:
+            yield FieldDiff("addresses that may use the key", allowed, self.addresses, interrupts=())
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         from meshlab.live.aws import keys
@@ -179,7 +201,7 @@ class SealRole(AwsOperation):
         tags = self.build_tags(context)
         if self.find(context) is None:
             keys.create_role(aws, name, tags)
-        keys.allow_unseal(aws, name, context.require_result("aws/vault-key")["arn"])
+        keys.allow_unseal(aws, name, context.require_result("aws/vault-key")["arn"], self.addresses)
         profile_roles = keys.list_profile_roles(aws, name)
         if profile_roles is None:
             keys.create_instance_profile(aws, name, tags)
@@ -201,7 +223,7 @@ class SealRole(AwsOperation):
         role = {"name": self.role_name, "assume_role_policy": json.dumps(keys.EC2_TRUST_POLICY), "tags": tags}
         config.add_resource("aws_iam_role", "vault", role)
         role_name = refer_to("aws_iam_role", "vault", "name")
-        document = keys.build_unseal_policy(refer_to("aws_kms_key", "vault", "arn"))
+        document = keys.build_unseal_policy(refer_to("aws_kms_key", "vault", "arn"), self.addresses)
         policy = {
             "name": keys.UNSEAL_POLICY_NAME,
             "role": role_name,

@@ -11,10 +11,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from meshlab.base.units import humanize_bytes
 from meshlab.live.talos.etcd_database import EtcdBackupStream, InvalidEtcdBackupError
 from meshlab.live.talos.system_volumes import list_runtime_partitions
 from meshlab.model import LiveError
-from meshlab.model.units import humanize_bytes
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.settings import setting

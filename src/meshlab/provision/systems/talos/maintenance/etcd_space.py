@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from meshlab.model.units import humanize_bytes
+from meshlab.base.units import humanize_bytes
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
+from meshlab.base.units import humanize_duration
 from meshlab.live.talos.system_volumes import RUNTIME_MOUNTS, list_runtime_partitions
-from meshlab.model.units import humanize_duration
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.traits import Trait

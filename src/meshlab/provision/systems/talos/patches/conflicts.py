@@ -13,11 +13,12 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
+from meshlab.base.errors import Problem
+from meshlab.base.parsing import strip_positions
+from meshlab.base.parsing.coercion import as_list
 from meshlab.live.talos.config_layout.key_paths import read_path
 from meshlab.live.talos.patch import Document, KeyPath, get_typed_value, is_deletion
 from meshlab.model import InputError, Machine
-from meshlab.model.errors import Problem
-from meshlab.model.parsing import strip_positions
 from meshlab.model.spec.patch_reading import Patch
 from meshlab.provision.systems.talos.patches.managed import ManagedSetting
 
@@ -125,7 +126,7 @@ def check_static_addresses(patches: Sequence[Patch], machine: Machine) -> None:
             for path, link in _iter_links(document):
                 if get_typed_value(link.get("dhcp")) is True:
                     return
-                for entry in _as_list(link.get("addresses")):
+                for entry in as_list(link.get("addresses")):
                     text = entry.get("address") if isinstance(entry, Mapping) else entry
                     with suppress(ValueError):  # Talos reports an invalid address.
                         interface = ipaddress.ip_interface(str(text))
@@ -148,17 +149,13 @@ def _iter_links(document: Document) -> Iterator[tuple[KeyPath, Mapping[str, Any]
     if document.get("kind") in _LINK_KINDS:
         yield (), document
     interfaces = read_path(document, "machine.network.interfaces")
-    for index, interface in enumerate(_as_list(interfaces)):
+    for index, interface in enumerate(as_list(interfaces)):
         if isinstance(interface, Mapping):
             path = ("machine", "network", "interfaces", index)
             yield path, interface
-            for number, vlan in enumerate(_as_list(interface.get("vlans"))):
+            for number, vlan in enumerate(as_list(interface.get("vlans"))):
                 if isinstance(vlan, Mapping):
                     yield (*path, "vlans", number), vlan
-
-
-def _as_list(value: Any) -> list[Any]:
-    return value if isinstance(value, list) else []
 
 
 def list_virtual_ips(documents: Sequence[Document]) -> set[str]:

@@ -17,6 +17,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from meshlab.base.parsing import strip_positions
 from meshlab.live.talos.config_layout.folding import (
     CONTROL_PLANE_KINDS,
     FIELDS,
@@ -37,7 +38,6 @@ from meshlab.live.talos.patch import (
     is_deletion,
     merge_values,
 )
-from meshlab.model.parsing import strip_positions
 from meshlab.model.spec.patch_reading import Patch
 
 _KINDS = OMNI_KINDS - {"CRIBaseRuntimeSpecConfig", "ImageCacheConfig", "KubeTalosAPIAccessConfig"}

@@ -212,7 +212,7 @@ def _list_network_settings(topology: Topology) -> Iterator[ManagedSetting]:
     yield from _define(
         "cluster.network.cni.flannel.kubeNetworkPoliciesEnabled KubeFlannelCNIConfig.kubeNetworkPoliciesEnabled",
         "set `versions.flannel-policies` in the spec",
-        _equals(topology.versions.flannel_policies, deletable=not flannel),
+        _equals(topology.versions.uses_flannel_policies, deletable=not flannel),
     )
     if flannel and networks.pod_mtu:
         yield from _define(

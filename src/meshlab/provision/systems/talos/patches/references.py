@@ -10,14 +10,14 @@ import hashlib
 import json
 import re
 import zlib
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Self
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any, Self
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.live import yaml_text
 from meshlab.live.secret import MASK, Secret
 from meshlab.live.talos.config_secrets import mask_secrets
 from meshlab.live.talos.patch import Document, parse_documents
-from meshlab.model.messages.sanitize import join_truncated
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.machine_settings import (
     PatchReference,
@@ -118,7 +118,7 @@ def read_redacted_patches(node: PlannedNode) -> list[str]:
         return [
             yaml_text.dump({"patch": reference.source, "content": REDACTED}) for reference in node.patches
         ]
-    return [_redact(text) for text in read_patch_texts(node)]
+    return [replace_hidden_values(text, lambda path, value: REDACTED) for text in read_patch_texts(node)]
 
 
 def describe_redacted_files(files: Mapping[str, str]) -> list[str]:
@@ -132,10 +132,10 @@ def describe_redacted_files(files: Mapping[str, str]) -> list[str]:
     ]
 
 
-def _redact(patch: str) -> str:
+def replace_hidden_values(patch: str, replace: Callable[[str, Any], Any]) -> str:
+    """Return a patch with `replace(path, value)` in place of every value that is not known to be public."""
     documents = [
-        mask_secrets(document, str(document.get("kind", "")), lambda path, value: REDACTED)
-        for document in parse_documents(patch)
+        mask_secrets(document, str(document.get("kind", "")), replace) for document in parse_documents(patch)
     ]
     return yaml_text.dump_all(documents)
 

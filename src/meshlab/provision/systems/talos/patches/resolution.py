@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from meshlab.base.parsing import strip_positions
 from meshlab.live import yaml_text
 from meshlab.live.talos.config_layout.key_paths import pop_path, read_path
 from meshlab.live.talos.config_schema.minors import get_minor
@@ -16,7 +17,6 @@ from meshlab.live.talos.disk_selector import check_selector
 from meshlab.live.talos.patch import Document, get_typed_value, is_deletion
 from meshlab.live.talos.volume_formats import VOLUME_ID_PREFIXES
 from meshlab.model import Machine
-from meshlab.model.parsing import strip_positions
 from meshlab.model.spec.patch_reading import Patch, read_patch
 from meshlab.model.spec.talos_options import list_scopes
 from meshlab.provision.plan.builder import PlanBuilder

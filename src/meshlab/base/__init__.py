@@ -1,0 +1,1 @@
+"""What knows nothing about clusters: errors, units, files, parsing, masking and report blocks."""

@@ -1,0 +1,12 @@
+"""Locate the per-user cache directory."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+
+def get_user_cache_dir() -> Path:
+    """Return meshlab's folder in the platform's cache directory. It may not exist yet."""
+    from platformdirs import user_cache_path
+
+    return user_cache_path("meshlab", appauthor=False)

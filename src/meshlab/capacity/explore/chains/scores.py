@@ -1,0 +1,212 @@
+"""Score a design in its owner's terms: failed requests, each user group's p99, and the bill.
+
+The promise is what the user requires: a share of requests that succeed, and a highest p99.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import date
+from functools import cached_property
+
+from meshlab.capacity.cost.bill import compute_monthly_total
+from meshlab.capacity.cost.price_sampling import PriceSampler
+from meshlab.capacity.explore.limits import Limits
+from meshlab.model import Topology
+from meshlab.model.resolved_design import ResolvedDesign, resolve
+from meshlab.simulate.availability.long_run import YearlyRequests, estimate_chain_year
+from meshlab.simulate.verdict.finding import Finding
+from meshlab.simulate.verdict.losses import Level
+from meshlab.simulate.verdict.row import Problem, Status
+from meshlab.simulate.verdict.table import get_loss_table
+
+NO_WORSE = 1.02
+"""A design that fails up to this multiple of another's requests is no worse."""
+_SAME_P99 = 1.1
+
+
+def is_slower(p99_s: float, other_s: float) -> bool:
+    """Return whether a p99 exceeds another by enough to count against a design."""
+    return p99_s > other_s * _SAME_P99
+
+
+@dataclass(frozen=True)
+class ChainScore:
+    """One chain's requests over a year, and the losses that it survives.
+
+    Attributes
+    ----------
+    n_plus_one
+        The finding for the higher of today's demand and that at the horizon, at median growth.
+    keeps_level
+        Whether it survives every level of loss that it survives in the current design.
+    """
+
+    year: YearlyRequests
+    n_plus_one: Status
+    has_n_plus_one: bool
+    keeps_level: bool
+
+    def survives_less_than(self, today: ChainScore) -> bool:
+        return not self.keeps_level or (today.has_n_plus_one and not self.has_n_plus_one)
+
+
+def _passes(finding: Finding) -> bool:
+    """Return whether a finding holds, or is unknown only because the load is. No design makes a load known."""
+    if finding.status is Status.FAILS or finding.unknown_input:
+        return False
+    return all(row.problem in (None, Problem.UNKNOWN_LOAD) for row in finding.rows)
+
+
+@dataclass(frozen=True)
+class ScoredDesign:
+    """A whole cluster with its figures. `changes` lead to it from the current one, and `unpriced` lists bill items."""
+
+    name: str
+    topology: Topology
+    changes: tuple[str, ...]
+    usd_per_month: float
+    chains: Mapping[str, ChainScore]
+    failed_fraction: float
+    keeps_promise: bool
+    unpriced: tuple[str, ...] = ()
+
+    @cached_property
+    def p99_by_group(self) -> dict[str, float]:
+        """For each group of users, the p99 in seconds of its slowest chain."""
+        slowest: dict[str, float] = {}
+        for score in self.chains.values():
+            for group, p99_s in score.year.p99_by_group.items():
+                slowest[group] = max(p99_s, slowest.get(group, 0.0))
+        return slowest
+
+    @property
+    def p99_s(self) -> float:
+        """The highest p99 of any chain and group of users."""
+        return max(score.year.p99_s for score in self.chains.values())
+
+    @property
+    def has_n_plus_one(self) -> bool:
+        return all(score.has_n_plus_one for score in self.chains.values())
+
+    @property
+    def keeps_levels(self) -> bool:
+        return all(score.keeps_level for score in self.chains.values())
+
+
+@dataclass(frozen=True)
+class Scorer:
+    """Scores the variants of one cluster on `day`.
+
+    Attributes
+    ----------
+    weights
+        Each judged chain's share of the requests.
+    levels
+        The largest loss that each chain survives in the current design.
+    min_success
+        The share of a chain's requests that is promised to succeed.
+    max_p99_s
+        The promised p99, by chain or by group of users.
+    """
+
+    weights: Mapping[str, float]
+    day: date
+    last_day: int
+    levels: Mapping[str, Level]
+    min_success: Mapping[str, float]
+    max_p99_s: Mapping[str, float]
+
+    @property
+    def has_promise(self) -> bool:
+        return bool(self.min_success or self.max_p99_s)
+
+    def prepare(self, topology: Topology) -> Topology:
+        """Return what runs on the day. A client that lacks a fork counts as upgraded, or no design would help."""
+        return resolve(topology, self.day).upgraded.topology
+
+    def score_chain(self, topology: Topology, chain: str) -> ChainScore:
+        """Return the score of one chain of a topology from `prepare`."""
+        design, workload = resolve(topology, self.day), topology.workload(chain)
+
+        def get_demand(candidate: ResolvedDesign) -> tuple[float, float]:
+            load = candidate.get_load(workload)
+            return load.get_rate(), load.get_load(1) or 0.0
+
+        # Less load never makes a verdict worse. In a tie today wins, whose rows the year needs anyway.
+        busiest = max(design, design.look_ahead(self.last_day), key=get_demand)
+        finding = get_loss_table(busiest).judge(chain)
+        has_n_plus_one, level = _passes(finding), self.levels[chain]
+        is_level_covered = level is Level.NONE or (has_n_plus_one and level <= finding.level)
+        keeps_level = is_level_covered or _passes(get_loss_table(design).judge(chain, level))
+        return ChainScore(estimate_chain_year(topology, chain), finding.status, has_n_plus_one, keeps_level)
+
+    def score(
+        self, name: str, topology: Topology, changes: Sequence[str], sampler: PriceSampler
+    ) -> ScoredDesign:
+        """Return a whole cluster with the figures that `availability` and `cost` give for it."""
+        running = self.prepare(topology)
+        chains = {chain: self.score_chain(running, chain) for chain in self.weights}
+        bill = compute_monthly_total(running, sampler)
+        return ScoredDesign(
+            name=name,
+            topology=topology,
+            changes=tuple(changes),
+            usd_per_month=bill.monthly.mid,
+            chains=chains,
+            failed_fraction=sum(
+                weight * chains[chain].year.failed_fraction for chain, weight in self.weights.items()
+            ),
+            keeps_promise=all(self.keeps_promise(chain, score.year) for chain, score in chains.items()),
+            unpriced=bill.missing,
+        )
+
+    def keeps_promise(self, chain: str, year: YearlyRequests) -> bool:
+        """Return whether a chain keeps each promise that concerns it."""
+        return year.failed_fraction <= self.get_max_failed(chain) and self.is_fast_enough(chain, year)
+
+    def is_sacrificed(self, chain: str, score: ChainScore, today: ChainScore) -> bool:
+        """Return whether there is a promise, and a chain is worse than today in a way that the promise leaves open."""
+        if not self.has_promise or chain in self.min_success:
+            return False
+        if score.year.failed_fraction > today.year.failed_fraction * NO_WORSE:
+            return True
+        if score.survives_less_than(today):
+            return True
+        if chain in self.max_p99_s:
+            return False
+        groups = score.year.p99_by_group.keys() - self.max_p99_s.keys()
+        return any(is_slower(score.year.p99_by_group[g], today.year.p99_by_group[g]) for g in groups)
+
+    def get_max_failed(self, chain: str) -> float:
+        return 1 - self.min_success.get(chain, 0.0)
+
+    def is_fast_enough(self, chain: str, year: YearlyRequests) -> bool:
+        limit_s = self.max_p99_s.get(chain, math.inf)
+        return all(
+            p99_s <= min(limit_s, self.max_p99_s.get(group, math.inf))
+            for group, p99_s in year.p99_by_group.items()
+        )
+
+
+def build_scorer(
+    topology: Topology, chains: Sequence[str], limits: Limits, day: date, last_day: int
+) -> Scorer:
+    """Return the scorer of some chains. One without a stated rate counts as much as the mean of the others."""
+    design = resolve(topology, day).upgraded
+    table = get_loss_table(design)
+    levels = {chain: table.find_possible_level(chain) for chain in chains}
+    rates = {chain: design.get_load(design.topology.workload(chain)).get_rate() for chain in chains}
+    known = [rate for rate in rates.values() if rate]
+    assumed = sum(known) / len(known) if known else 1.0
+    total = sum(rate or assumed for rate in rates.values())
+    mains = {name: chain for chain in chains for name in topology.platform.list_service_members(chain)}
+    # Sorted so that the strictest promise for any workload of a Service is the one that stays.
+    min_success = sorted(limits.availability.items(), key=lambda item: item[1])
+    max_p99_s = sorted(limits.latency.items(), key=lambda item: -item[1])
+    weights = {chain: (rate or assumed) / total for chain, rate in rates.items()}
+    success_by_chain = {mains[name]: share for name, share in min_success if name in mains}
+    p99_by_name = {mains.get(name, name): seconds for name, seconds in max_p99_s}
+    return Scorer(weights, day, last_day, levels, success_by_chain, p99_by_name)

@@ -1,0 +1,217 @@
+"""Forecast when each limited resource runs out, as (limit - usage) / daily growth per Monte Carlo sample."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import asdict, dataclass, replace
+from datetime import date
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+
+from meshlab.base.units import humanize_size
+from meshlab.capacity.cost.price_sampling import PriceSampler
+from meshlab.capacity.forecast.consumption import DAY_S, ResourceConsumption, sample_consumption
+from meshlab.capacity.forecast.fits import format_users_need
+from meshlab.capacity.usage.sample import SAMPLE_USAGE_FILE
+from meshlab.model import Estimate, Topology
+from meshlab.model.tables.loading import classify_sources, load_growth_table
+from meshlab.simulate.input_samples import GrowthSampler
+from meshlab.simulate.paths.hops import replace_infinities
+
+if TYPE_CHECKING:
+    from numpy.typing import NDArray
+
+REQUESTS = "requests"
+"""The resource whose use is the peak rate of a chain's Service."""
+
+
+@dataclass(frozen=True)
+class Resource:
+    """The forecast for one limited resource of a machine or group.
+
+    ``used`` and ``limit`` are in `unit`; ``days_left`` is infinite without growth. ``within_horizon`` is the
+    probability of running out within the horizon, and ``consequence`` the effect. ``source`` and
+    ``growth_source`` cite usage and growth; ``rests_on`` rates the growth data
+    (:func:`~meshlab.model.tables.loading.classify_sources`).
+    """
+
+    subject: str
+    resource: str
+    unit: str
+    used: Estimate
+    limit: float
+    days_left: Estimate
+    within_horizon: float
+    consequence: str
+    users: tuple[str, ...]
+    source: str
+    growth_source: str
+    rests_on: str
+
+    @property
+    def noun(self) -> str:
+        """What runs out, for a sentence."""
+        return {REQUESTS: "request capacity", "cores": "CPU"}.get(self.resource, self.resource)
+
+    @property
+    def fits(self) -> bool:
+        """Whether current usage, at the top of its 90 % interval, is within the limit."""
+        return self.used.high <= self.limit
+
+    @property
+    def generic(self) -> bool:
+        """Whether this is a database whose size is a bundled estimate (source tag [E]), not known for this cluster."""
+        return self.resource in ("database quota", "volume") and "[E]" in self.source
+
+    @property
+    def reason(self) -> str:
+        """The shortfall, with demand and capacity; empty if the resource fits."""
+        if self.fits:
+            return ""
+        if self.resource == REQUESTS:
+            peak = self.used.mid if self.used.mid > self.limit else self.used.high
+            return (
+                f"{self.subject} gets up to {peak:,.0f} requests per second, and can serve {self.limit:,.0f}"
+            )
+
+        def format_amount(value: float) -> str:
+            if self.unit == "B":
+                return humanize_size(value, self.limit)
+            return f"{value / 1e6:.4g} Mbps" if self.unit == "bps" else f"{value:.4g}"
+
+        preposition = "" if self.unit == self.resource else "of "
+
+        low, used, high = (format_amount(value) for value in (self.used.low, self.used.mid, self.used.high))
+        used += "" if low == high else f" ({low} to {high})"
+        return (
+            f"{format_users_need(self.users)} {used} {preposition}{self.resource}, "
+            f"{self.subject} has {format_amount(self.limit)}"
+        )
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return JSON-compatible data; infinite days become None."""
+        return {
+            **vars(self),
+            "used": asdict(self.used),
+            "users": list(self.users),
+            "days_left": replace_infinities(asdict(self.days_left)),
+            "fits": self.fits,
+            "generic": self.generic,
+            "reason": self.reason,
+        }
+
+
+@dataclass(frozen=True)
+class SampledForecast:
+    """Samples of the days until a resource runs out, which can be evaluated for any horizon."""
+
+    consumption: ResourceConsumption
+    days: NDArray[np.float64]
+    used: Estimate
+    days_left: Estimate
+
+    def scale(self, growth: float) -> SampledForecast:
+        """Return the forecast with the growth rate multiplied by `growth`."""
+        if growth == 1:
+            return self
+        consumption = replace(self.consumption, daily=growth * self.consumption.daily)
+        return _build_forecast(consumption, self.days_left.method)
+
+    def quantiles(self, *probabilities: float) -> tuple[float, ...]:
+        """Return quantiles of the days left; infinity means never."""
+        return pick_quantiles(self.days, probabilities)
+
+    def project_use(self, days: float, probabilities: Iterable[float]) -> tuple[float, ...]:
+        """Return quantiles of the amount in use after `days`."""
+        used = self.consumption.used + days * self.consumption.daily
+        return pick_quantiles(used.clip(min=0.0), probabilities)
+
+    def summarise(self, horizon: float) -> Resource:
+        """Return the forecast for a horizon in seconds."""
+        consumption = self.consumption
+        usage_basis = "synthetic" if SAMPLE_USAGE_FILE in consumption.source else "measured"
+        return Resource(
+            subject=consumption.subject,
+            resource=consumption.resource,
+            unit=consumption.unit,
+            used=self.used,
+            limit=consumption.limit,
+            days_left=self.days_left,
+            within_horizon=float(np.mean(self.days <= horizon / DAY_S)),
+            consequence=consumption.consequence,
+            users=consumption.users,
+            source=consumption.source,
+            growth_source="; ".join(consumption.growth_sources),
+            rests_on=usage_basis if consumption.measured else classify_sources(consumption.growth_sources),
+        )
+
+
+def iter_sampled_forecasts(
+    topology: Topology, samples: int, seed: int, day: date | None
+) -> Iterator[SampledForecast]:
+    """Yield the forecasts one at a time, so that their samples need not all be in memory."""
+    for consumption in sample_consumption(
+        topology, GrowthSampler(load_growth_table(topology), samples, seed, day), PriceSampler(samples, seed)
+    ):
+        yield _build_forecast(consumption, f"{samples} samples, seed {seed}")
+
+
+def find_first_exhausted(
+    topology: Topology, sampler: GrowthSampler, traffic_sampler: PriceSampler
+) -> tuple[NDArray[np.float64], str]:
+    """Return the days until any resource runs out in each sample, and the resource that is most often first.
+
+    A pod's limit does not count: raising it costs nothing until its machine is full.
+    """
+    first_days = np.full(sampler.count, np.inf)
+    first_indices = np.zeros(sampler.count, np.intp)
+    labels: list[str] = []
+    chains = {workload.name for workload in topology.workloads if workload.is_blockchain}
+    for consumption in sample_consumption(topology, sampler, traffic_sampler):
+        if consumption.resource in ("cores", "memory") and consumption.subject in chains:
+            continue
+        days = compute_days_left(consumption)
+        first_indices[days < first_days] = len(labels)
+        np.minimum(first_days, days, out=first_days)
+        labels.append(f"{consumption.subject}'s {consumption.resource}")
+    most_often_first = labels[np.bincount(first_indices).argmax()] if labels else "nothing"
+    return first_days, most_often_first
+
+
+def compute_days_left(consumption: ResourceConsumption) -> NDArray[np.float64]:
+    """Return the days until the limit is reached in each sample; infinity means never."""
+    headroom = np.maximum(consumption.limit - consumption.used, 0.0)
+    with np.errstate(divide="ignore", invalid="ignore"):
+        return np.where(
+            consumption.daily > 0, headroom / consumption.daily, np.where(headroom > 0, np.inf, 0.0)
+        )
+
+
+def _build_forecast(consumption: ResourceConsumption, method: str) -> SampledForecast:
+    days = compute_days_left(consumption)
+    used = _summarise_usage(consumption.used, method)
+    return SampledForecast(consumption, days, used, summarise_samples(days, method))
+
+
+def summarise_samples(samples: NDArray[np.float64], method: str) -> Estimate:
+    """Return the median and the 90 % interval of samples that may be infinite."""
+    low, mid, high = pick_quantiles(samples, (0.05, 0.5, 0.95))
+    return Estimate(low, mid, high, 0.9, method)
+
+
+def pick_quantiles(days: NDArray[np.float64], probabilities: Iterable[float]) -> tuple[float, ...]:
+    """Return quantiles of samples that may be infinite."""
+    sorted_days = np.sort(days)
+    # Quantiles of a sample with infinities must not interpolate between a number and infinity.
+    return tuple(float(sorted_days[int(p * (len(sorted_days) - 1))]) for p in probabilities)
+
+
+def _summarise_usage(samples: NDArray[np.float64], method: str) -> Estimate:
+    first_sample = float(samples[0])
+    if float(samples.min()) == float(samples.max()):
+        return Estimate(first_sample, first_sample, first_sample, 0.9, "from the spec")
+    # Sorting is quicker than selecting three quantiles.
+    positions = np.array([0.05, 0.5, 0.95]) * (len(samples) - 1)
+    low, mid, high = np.interp(positions, np.arange(len(samples)), np.sort(samples)).tolist()
+    return Estimate(low, mid, high, 0.9, method)

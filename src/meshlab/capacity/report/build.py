@@ -1,0 +1,136 @@
+"""Assemble a capacity plan from the results of the analyses."""
+
+from __future__ import annotations
+
+from meshlab.capacity.explore import Exploration
+from meshlab.capacity.report import formatting
+from meshlab.capacity.report.answers import Answers
+from meshlab.capacity.report.chapters import (
+    actions,
+    availability,
+    capacity,
+    cost,
+    findings,
+    latency,
+    recovery,
+    redundancy,
+    search,
+    summary,
+)
+from meshlab.capacity.report.chapters.methods import METHODS
+from meshlab.capacity.report.chapters.risks import rank_risks
+from meshlab.capacity.report.chapters.signed import Signature, format_unsigned_header
+from meshlab.capacity.report.chapters.sources import Sources
+from meshlab.capacity.report.chapters.tables import TextTable, build_row
+from meshlab.capacity.report.document import Figure, Line, Number, Report, Section, Sentence, Table, numbered
+
+
+def capacity_plan(
+    results: Answers,
+    *,
+    design: str = "",
+    note: str = "",
+    exploration: Exploration | None = None,
+    comparison: TextTable | None = None,
+    signed: Signature | None = None,
+) -> Report:
+    """Return the capacity plan of a design.
+
+    Parameters
+    ----------
+    results
+        The results of the analyses, from `compute_answers`.
+    design
+        The name under which the spec is cited, usually its file name. By default, the topology's name.
+    note
+        A description of how the design differs from that file.
+    exploration
+        A design search to include.
+    comparison
+        The table of `meshlab.compare` for this design and others, with its headline as the caption.
+    signed
+        The date and author for the header.
+    """
+    sources = Sources(results.topology, design or results.topology.name, results.day)
+    risks = rank_risks(results, sources)
+    opening = summary.summarise(results, sources, exploration, risks)
+    candidates = (
+        *summary.build_sections(opening, results, sources),
+        actions.build_section(results, sources, exploration, risks),
+        redundancy.build_section(results, sources),
+        capacity.build_section(results, sources),
+        cost.build_section(results, sources),
+        _build_comparison_section(comparison, sources) if comparison else None,
+        search.build_section(exploration, sources) if exploration else None,
+        availability.build_section(results, sources),
+        availability.build_quorum_section(results, sources),
+        latency.build_section(results, sources),
+        recovery.build_section(results, sources),
+        _build_design_section(results, sources),
+        findings.build_review_section(results, sources),
+        findings.build_limitations_section(results, sources),
+        findings.build_missing_input_section(results, sources),
+    )
+    sections = tuple(section for section in candidates if section)
+    subtitle = _describe_settings(results, sources, note)
+    used_methods = {basis.method for basis in Report("", subtitle, sections, {}, {}).bases()}
+    return Report(
+        title=f"Capacity plan: {results.topology.name}",
+        subtitle=subtitle,
+        sections=sections,
+        methods={key: method for key, method in METHODS.items() if key in used_methods},
+        sources=sources.cited,
+        signed=signed.line() if signed else format_unsigned_header(),
+        summary=opening,
+    )
+
+
+def _describe_settings(results: Answers, sources: Sources, note: str) -> Line:
+    horizon = formatting.span(results.horizon)
+    sampling = sources.cite_setting("samples and seed", f"{results.samples:,} samples, seed {results.seed}")
+    changes: Line = ()
+    if note:
+        changes = numbered(
+            f", changed: {note}", sources.basis("asked", sources.cite_setting("changes", note))
+        )
+    for step in results.topology.demand:
+        scope = f" for {formatting.join_names(list(step.workloads))}" if step.workloads else ""
+        text = f"demand{scope} x {step.scale:g} from {step.at}"
+        changes += numbered(
+            f", {text}", sources.basis("asked", sources.cite_spec(f"demand, {step.at}", text))
+        )
+    omission = (
+        " Figures are left out for a cluster of this size; in Python, each result's `plot()` draws its own."
+    )
+    return (
+        sources.design,
+        *changes,
+        ", horizon ",
+        Number(horizon, sources.basis("asked", sources.cite_setting("horizon", horizon))),
+        *numbered(
+            f", {results.samples:,} samples (seed {results.seed}).",
+            sources.basis("asked", sampling),
+        ),
+        "" if results.has_figures else omission,
+    )
+
+
+def _build_comparison_section(comparison: TextTable, sources: Sources) -> Section:
+    _legend, *designs = comparison.headings
+    basis = sources.basis("compare", sources.cite_setting("compared designs", ", ".join(designs)))
+    table = Table(
+        ("Results by design",), comparison.headings, tuple(build_row(row, basis) for row in comparison.rows)
+    )
+    return Section("Design comparison", (Sentence(numbered(comparison.caption, basis)), table))
+
+
+def _build_design_section(results: Answers, sources: Sources) -> Section:
+    topology = results.topology
+    text = (
+        f"{formatting.counted(len(topology.control_plane), 'control-plane node')} and "
+        f"{formatting.counted(len(topology.workers), 'worker')} "
+        f"in {formatting.join_names([site.name for site in topology.sites])}, "
+        f"running {formatting.counted(len(topology.all_workloads), 'workload')}."
+    )
+    description = Sentence(numbered(text, sources.get_count_basis()))
+    return Section("Cluster design", (description, Figure("design", ("Machines and network links",))))

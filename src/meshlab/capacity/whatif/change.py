@@ -1,0 +1,81 @@
+"""The parameters of a what-if change, and how they modify a topology."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from functools import lru_cache
+
+from meshlab.capacity.explore.workers import add_worker
+from meshlab.model import Link, Machine, Topology
+from meshlab.model.resolved_design import ResolvedDesign, resolve
+
+
+@dataclass(frozen=True)
+class Change:
+    """The adjustable parameters of a what-if analysis.
+
+    ``growth`` multiplies all growth rates. ``load`` is the rate per second of each request type. ``distance``
+    multiplies inter-site latency. ``workers`` is the number of added workers; each copies an existing worker
+    and runs another replica of its chain nodes.
+    """
+
+    growth: float = 1.0
+    load: float = 0.0
+    distance: float = 1.0
+    workers: int = 0
+
+    @property
+    def design(self) -> Change:
+        """The part of the change that affects the topology."""
+        return Change(distance=self.distance, workers=self.workers)
+
+
+def list_inter_site_links(topology: Topology) -> tuple[Link, ...]:
+    def get_site(place: str) -> str:
+        return str(getattr(topology[place], "site", place))
+
+    return tuple(link for link in topology.links if get_site(link.a) != get_site(link.b))
+
+
+def get_max_inter_site_latency(topology: Topology) -> float:
+    """Return the highest median one-way latency between sites in seconds, or 0 for a single site."""
+    return max((link.latency.quantile(0.5) for link in list_inter_site_links(topology)), default=0.0)
+
+
+def apply_change(topology: Topology, change: Change) -> Topology:
+    """Return the topology after a change. Growth and load do not affect it.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> one_more = apply_change(reference(), Change(workers=1))
+    >>> one_more.workload("tron").machines, one_more.machine("worker-4").cores
+    (('worker-3', 'worker-4'), 16)
+    """
+    variant = topology
+    if change.distance != 1:
+        for link in list_inter_site_links(topology):
+            variant = variant.with_component(replace(link, latency=link.latency.scaled(change.distance)))
+    templates = topology.workers[::-1]
+    for index in range(change.workers if templates else 0):
+        variant = _clone_worker(variant, templates[index % len(templates)])
+    return variant
+
+
+@lru_cache(maxsize=32)
+def resolve_change(design: ResolvedDesign, change: Change) -> ResolvedDesign:
+    """Return a design after a change. It is the same object each time, so its cached figures are reused."""
+    return resolve(apply_change(design.spec, change), design.day)
+
+
+def _clone_worker(topology: Topology, worker: Machine) -> Topology:
+    """Add a copy of `worker`, with one more replica of each blockchain node that runs on it."""
+    variant, name = add_worker(topology, worker)
+    for workload in topology.workloads:
+        active_machines = workload.machines[: workload.replicas]
+        if worker.name in active_machines and not workload.group:
+            machines = (*active_machines, name, *workload.machines[workload.replicas :])
+            variant = variant.with_component(
+                replace(workload, machines=machines, replicas=workload.replicas + 1)
+            )
+    return variant

@@ -1,0 +1,1 @@
+"""Exact availability: probabilities and importance measures. Start at `services`."""

@@ -1,0 +1,197 @@
+"""One step of time for all queues of a Service, with the two feedbacks that an overload has.
+
+- **Retries.** An attempt that fails at once is repeated within the same step, and one that times out a timeout later.
+  So the queues and the rates depend on each other, and can stay overloaded after the cause has gone.
+- **The readiness probe** waits in its replica's queue. When it is late too often, the replica gets no requests until
+  it answers again.
+
+A `Routing` says which share of each group of callers (origin) goes to which replica, through which queues. An `Attempt`
+says what happens to one try of an origin: the share `quick` fails at once, and the share `late` times out. A `Backlog`
+is the state of one queue.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import TYPE_CHECKING, NamedTuple
+
+from meshlab.model.chains.load import FULL
+from meshlab.simulate.requests.attempts import Attempt, make_attempt
+from meshlab.simulate.requests.queues import Backlog, advance_queue, settle_queue
+from meshlab.simulate.requests.readiness import Readiness, exclude_unready
+
+if TYPE_CHECKING:
+    from meshlab.simulate.requests.queues import Server
+    from meshlab.simulate.requests.routes import Routing
+
+_MAX_ITERATIONS = 200
+
+
+class Retrying(NamedTuple):
+    """When callers give up an attempt, and how often they and their proxy repeat one."""
+
+    timeout_s: float
+    retries: int
+    proxy_retries: int
+
+
+class Timeouts(NamedTuple):
+    """For some `seconds`, the attempts per second that time out: by origin, and by the number of the attempt."""
+
+    seconds: float
+    rates: tuple[tuple[float, ...], ...]
+
+
+@dataclass(frozen=True, eq=False)
+class Step:
+    """The `attempts` of each origin for some `seconds`, and the state after them.
+
+    Attributes
+    ----------
+    rates
+        The attempts per second that arrive at each queue.
+    waiting
+        The attempts whose callers are still waiting in vain, oldest first. They cover one timeout.
+    unready
+        The share of the step in which probes have removed every replica.
+    cycle
+        The steps that an infinite one is the average of.
+    """
+
+    routing: Routing
+    seconds: float
+    attempts: tuple[Attempt, ...]
+    backlogs: Mapping[str, Backlog]
+    rates: Mapping[str, float]
+    waiting: tuple[Timeouts, ...] = ()
+    readiness: Readiness = field(default_factory=Readiness)
+    unready: float = 0.0
+    cycle: tuple[Step, ...] = ()
+
+    @cached_property
+    def overloaded(self) -> str:
+        """A queue that gets more than it can serve, or has not yet worked that off; empty if there is none."""
+        for name, backlog in self.backlogs.items():
+            is_draining = backlog.is_saturated and not backlog.is_steady
+            if is_draining or self.rates.get(name, 0.0) > backlog.server.capacity * FULL:
+                return name
+        return next(filter(None, (step.overloaded for step in self.cycle)), "")
+
+
+def take_step(
+    retrying: Retrying, previous: Step, routing: Routing, seconds: float, is_coarse: bool = False
+) -> Step:
+    """Return the next step. Its rates and its queues depend on each other, so they are found by iteration.
+
+    The attempts find the queues as they are at the end of the step. In a coarse step the queues change too much for
+    that, so the attempts find them as in its middle.
+    """
+    starts = {
+        name: previous.backlogs.get(name) or settle_queue(server, 0.0)
+        for name, server in routing.servers.items()
+    }
+    routes = exclude_unready(routing, previous.readiness)
+    due, still_waiting = _split_waiting(previous.waiting, seconds)
+    # In a step that is longer than the timeout, some of its own timeouts are already repeated.
+    repeated_share = max(1 - retrying.timeout_s / seconds, 0.0)
+    tolerance = 1e-7 if math.isinf(seconds) else 1e-3
+    found_after_s = seconds
+    if is_coarse:
+        tolerance, found_after_s = 1e-2, seconds / 2
+
+    def advance_all(time_s: float) -> dict[str, Backlog]:
+        backlogs = {}
+        for name, server in routing.servers.items():
+            rate = rates.get(name, 0.0)
+            # An uplink or a link has no timeout. While it is half empty, it delays nothing noticeably.
+            is_free_channel = math.isinf(server.timeout_s) and rate < server.capacity / 2
+            if is_coarse or is_free_channel:
+                rate = _round_rate(rate, server)
+            backlogs[name] = advance_queue(starts[name], server, rate, time_s)
+        return backlogs
+
+    backlogs = starts
+    rates: dict[str, float] = {}
+    for iteration in range(_MAX_ITERATIONS):
+        attempts = tuple(
+            make_attempt(origin, choices, backlogs, retrying.proxy_retries)
+            for origin, choices in enumerate(routes)
+        )
+        sent = [
+            _count_attempts(retrying.retries, routing, attempt, due, repeated_share) for attempt in attempts
+        ]
+        earlier, rates = rates, _add_up_rates(attempts, sent)
+        if iteration and are_close(earlier, rates, tolerance):
+            break
+        backlogs = advance_all(found_after_s)
+    # The last attempt of a request is not repeated, so its timeouts are left out.
+    timeouts = tuple(
+        tuple(rate * attempt.late for rate in by_number[:-1])
+        for attempt, by_number in zip(attempts, sent, strict=True)
+    )
+    latest = Timeouts(min(seconds, retrying.timeout_s), timeouts)
+    waiting = (*still_waiting, latest) if retrying.retries else ()
+    readiness = previous.readiness
+    if math.isfinite(seconds):
+        readiness = readiness.advance(routing, backlogs, seconds)
+    if is_coarse:
+        backlogs = advance_all(seconds)
+    is_unready = bool(previous.readiness.removed) and not rates
+    return Step(
+        routing,
+        seconds,
+        attempts,
+        backlogs,
+        rates=rates,
+        waiting=waiting,
+        readiness=readiness,
+        unready=float(is_unready),
+    )
+
+
+def _count_attempts(
+    retries: int, routing: Routing, attempt: Attempt, due: Sequence[Timeouts], repeated_share: float
+) -> list[float]:
+    """Return an origin's first attempts per second, its second ones, and so on."""
+    rates = [routing.rate * routing.weights[attempt.origin]]
+    due_s = sum(timeouts.seconds for timeouts in due)
+    for number in range(retries):
+        earlier = sum(t.rates[attempt.origin][number] * t.seconds / due_s for t in due)
+        late = repeated_share * rates[-1] * attempt.late + (1 - repeated_share) * earlier
+        rates.append(rates[-1] * attempt.quick + late)
+    return rates
+
+
+def _round_rate(rate: float, server: Server) -> float:
+    """Round up to a thousandth of the capacity, so that a queue with much room stays in one cached state."""
+    unit = server.capacity / 1000
+    return math.ceil(rate / unit) * unit if unit < math.inf else 0.0
+
+
+def _split_waiting(waiting: Sequence[Timeouts], seconds: float) -> tuple[list[Timeouts], list[Timeouts]]:
+    """Return the attempts that time out within some seconds, and the others."""
+    due, later = [], []
+    for timeouts in waiting:
+        if seconds > 0:
+            due.append(timeouts._replace(seconds=min(timeouts.seconds, seconds)))
+        if timeouts.seconds > seconds + 1e-9:
+            later.append(timeouts._replace(seconds=timeouts.seconds - max(seconds, 0.0)))
+        seconds -= timeouts.seconds
+    return due, later
+
+
+def _add_up_rates(attempts: Sequence[Attempt], sent: Sequence[Sequence[float]]) -> dict[str, float]:
+    """Return the attempts per second at each queue. They are rounded, so that equal queues are computed once."""
+    rates: dict[str, float] = defaultdict(float)
+    for attempt, by_number in zip(attempts, sent, strict=True):
+        for queue, share in attempt.arrivals.items():
+            rates[queue] += share * sum(by_number)
+    return {queue: float(f"{rate:.10g}") for queue, rate in rates.items()}
+
+
+def are_close(a: Mapping[str, float], b: Mapping[str, float], tolerance: float) -> bool:
+    return all(math.isclose(a.get(name, 0.0), b.get(name, 0.0), rel_tol=tolerance) for name in {*a, *b})

@@ -1,0 +1,148 @@
+"""The design search against one that builds every design of a small problem, and judges each as a whole cluster.
+
+It shares the models of cost and of requests with `explore`, but neither the generator nor the pruning.
+"""
+
+from dataclasses import replace
+from itertools import combinations_with_replacement, product
+from typing import NamedTuple
+
+import pytest
+
+import meshlab
+from meshlab.capacity.cost.bill import compute_monthly_total
+from meshlab.capacity.cost.offers import build_machine, list_offers
+from meshlab.capacity.cost.price_sampling import PriceSampler
+from meshlab.capacity.forecast.fits import fits
+from meshlab.model.components.workload import Proxy
+from meshlab.simulate.availability.long_run import estimate_chain_year
+from support.design_problems import build_problem
+
+MARGIN = 0.95
+PROXY = Proxy(max_in_flight=80, retries=1, health_check=2.0)
+OTHER_CLIENTS = {"client": "reth", "image": "ghcr.io/paradigmxyz/reth:VERSION"} | {
+    "consensus_client": "lodestar",
+    "consensus_image": "chainsafe/lodestar:VERSION",
+}
+
+
+class Shape(NamedTuple):
+    roles: tuple[str, ...]
+    sites: int
+    offers: int
+    max_replicas: int
+    max_busy_replicas: float
+
+
+class Figures(NamedTuple):
+    usd: float
+    failed: float
+    p99_ms: float
+
+
+SHAPES = (
+    Shape(("tron",), 3, 2, 3, 1.4),
+    Shape(("ethereum",), 2, 2, 3, 1.4),
+    Shape(("solana", "tron"), 2, 2, 2, 0.75),
+    Shape(("solana",), 4, 4, 3, 1.4),
+    Shape(("ethereum", "solana"), 2, 1, 2, 0.75),
+)
+QUICK_SEEDS = (0, 3)
+
+
+def iter_layouts(topology, role, shape):
+    """Yield each choice of (site, offer, has other clients) for a chain's replicas, with each proxy."""
+    sites = [f"site-{number + 1}" for number in range(shape.sites)]
+    chain = topology.workload(role)
+    kinds = [
+        (site, offer, has_other_clients)
+        for site in sites
+        for offer in list_offers(topology, site)
+        if offer.cores >= chain.cores and offer.memory >= chain.memory
+        for has_other_clients in {False, role == "ethereum"}
+    ]
+    for count in range(1, shape.max_replicas + 1):
+        yield from product(combinations_with_replacement(kinds, count), (None, PROXY))
+
+
+def build(original, layouts):
+    topology = original
+    for role, (replicas, proxy) in layouts.items():
+        machines = {False: [], True: []}
+        for number, (site, offer, has_other_clients) in enumerate(replicas):
+            topology = topology.with_component(build_machine(original, offer, site, f"{role}-host-{number}"))
+            machines[has_other_clients].append(f"{role}-host-{number}")
+        name, rate = role, original.workload(role).requests_per_second
+        for has_other_clients, names in machines.items():
+            if names:
+                fields = {
+                    "name": name,
+                    "machines": tuple(names),
+                    "replicas": len(names),
+                    "requests_per_second": rate,
+                }
+                fields |= OTHER_CLIENTS if has_other_clients else {}
+                topology = topology.with_component(replace(original.workload(role), proxy=proxy, **fields))
+                name, rate = f"{role}-other", 0.0
+    return topology.without(*(worker.name for worker in original.workers))
+
+
+def search_exhaustively(cluster, shape):
+    original = cluster.topology
+    sampler = PriceSampler(20_000, 0, topology=original)
+    for layouts in product(*(iter_layouts(original, role, shape) for role in shape.roles)):
+        design = build(original, dict(zip(shape.roles, layouts, strict=True)))
+        if all(fit.fits for fit in fits(design)):
+            years = [estimate_chain_year(design, role) for role in shape.roles]
+            yield Figures(
+                compute_monthly_total(design, sampler).monthly.mid,
+                sum(year.rate * year.failed_fraction for year in years) / sum(year.rate for year in years),
+                1000 * max(p99_s for year in years for p99_s in year.p99_by_group.values()),
+            )
+
+
+def beats(design, other):
+    """Whether a design is 5 % cheaper at the same quality, or 5 % better at the same price."""
+    is_no_worse = all(a <= b * (1 + 1e-9) for a, b in zip(design, other, strict=True))
+    return is_no_worse and any(a < MARGIN * b for a, b in zip(design, other, strict=True))
+
+
+def measure_saved(cluster, roles):
+    rates = {role: cluster[role].requests_per_second for role in roles}
+    failed = cluster.availability().to_frame()["failed_request_fraction"]
+    return Figures(
+        cluster.cost().total_usd_per_month,
+        sum(rate * failed[role] for role, rate in rates.items()) / sum(rates.values()),
+        1000 * max(max(estimate_chain_year(cluster.topology, role).p99_by_group.values()) for role in roles),
+    )
+
+
+@pytest.mark.parametrize(
+    "seed",
+    [pytest.param(seed, marks=() if seed in QUICK_SEEDS else pytest.mark.nightly) for seed in range(30)],
+)
+@pytest.mark.long
+def test_no_design_is_five_percent_cheaper_or_better(seed, tmp_path):
+    shape = SHAPES[seed % len(SHAPES)]
+    cluster = build_problem(seed, shape.roles, shape.sites, shape.offers, shape.max_busy_replicas)
+    designs = list(search_exhaustively(cluster, shape))
+    budget = sorted(design.usd for design in designs)[len(designs) // 3]
+    search = cluster.explore(budget=budget)
+    frame = search.frontier()[["usd_per_month", "failed_request_fraction", "p99_ms"]]
+    frontier = {name: Figures(*row) for name, row in frame.iterrows()}
+
+    assert not [(name, d) for name, figures in frontier.items() for d in designs if beats(d, figures)]
+    # The frontier also leaves out nothing: each design has a match on it.
+    assert not [
+        d
+        for d in designs
+        if not any(all(MARGIN * a <= b for a, b in zip(f, d, strict=True)) for f in frontier.values())
+    ]
+    recommended = frontier[search.recommended]
+    assert recommended.usd <= budget
+    assert MARGIN * recommended.failed <= min(design.failed for design in designs if design.usd <= budget)
+
+    saved = meshlab.load(search.design(search.recommended).save(tmp_path / "cluster.yaml"))
+    assert measure_saved(saved, shape.roles) == pytest.approx(recommended, rel=1e-9)
+    assert "error" not in set(saved.review().to_frame()["severity"])
+    assert len(saved.plan().to_frame())

@@ -1,0 +1,12 @@
+"""Look up the tables of a capacity report."""
+
+from __future__ import annotations
+
+from meshlab.capacity.report.document import Report, Table, to_plain_text
+
+
+def find_table(report: Report, prefix: str) -> Table:
+    """Return the first table whose caption starts with `prefix`."""
+    blocks = (block for section in report.sections for block in section.blocks)
+    tables = (block for block in blocks if isinstance(block, Table))
+    return next(table for table in tables if to_plain_text(table.caption).startswith(prefix))
