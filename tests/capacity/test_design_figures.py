@@ -66,13 +66,13 @@ def test_figures_agree_with_the_other_analyses(dimensions: dict[str, tuple[str, 
         assert tail.p99 == pytest.approx(latency(cluster, kind, samples=2 * SAMPLES).p99.value)
 
 
-def test_the_frame_sums_and_names_all_services() -> None:
+def test_the_frame_has_the_downtime_of_the_application_and_names_it() -> None:
     cluster = make_starter()
     comparison = cluster.explore(masters=[3, 5], samples=SAMPLES)
-    expected = cluster.availability().to_frame()["downtime_min_per_year"].sum()
-    assert comparison.to_frame().loc["today", "downtime_min_per_year"] == pytest.approx(expected)
+    downtimes = cluster.availability().to_frame()["downtime_min_per_year"]
+    assert comparison.to_frame().loc["today", "downtime_min_per_year"] == pytest.approx(downtimes["web"])
     [definition] = format_scope_notes(comparison.exploration)
-    assert all(name in definition for name in cluster.service_names)
+    assert "web" in definition
 
 
 def test_a_large_cluster_keeps_the_fix_and_names_what_was_not_varied(monkeypatch: pytest.MonkeyPatch) -> None:

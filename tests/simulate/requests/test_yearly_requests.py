@@ -11,11 +11,11 @@ import pytest
 import meshlab
 from meshlab.model import Distribution
 from meshlab.model.inputs import Inputs
+from meshlab.simulate.availability.chains import single_failures
 from meshlab.simulate.availability.chains.daily_cycle import DailyCycle
 from meshlab.simulate.availability.long_run import estimate_chain_year, sample_chain_year
 from meshlab.simulate.availability.trees.rates import collect_rates
 from meshlab.simulate.paths.state import SettledState
-from meshlab.simulate.requests import single_failures
 from meshlab.simulate.verdict import losses
 
 CHAIN = "ethereum"
