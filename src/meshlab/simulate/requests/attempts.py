@@ -73,8 +73,7 @@ def make_attempt(
 ) -> Attempt:
     """Return what happens to an attempt that picks one of `routes`. Their shares need not add up to 1."""
     attempt = Attempt(origin)
-    # The weight with which the proxy picks each route.
-    room = [route.share * (1 - _get_full_chance(route, backlogs)) for route in routes]
+    room = _weigh_routes(routes, backlogs)
     rejected, total_room = _compute_all_full(routes, backlogs), sum(room)
     # The share that each route gets from all tries of the proxy, and from the latest one.
     sent = latest = [(1 - rejected) * part / total_room for part in room]
@@ -95,6 +94,21 @@ def make_attempt(
         elif route.path:
             _pass_queues(attempt, route, share * (1 - route.errors), backlogs)
     return attempt
+
+
+def _weigh_routes(routes: Sequence[Route], backlogs: Mapping[str, Backlog]) -> list[float]:
+    """Return the weight with which the proxy picks each route. If a replica is full, the others take turns."""
+    shares = [route.share for route in routes]
+    chances = [_get_full_chance(route, backlogs) for route in routes]
+    if not any(chances):
+        return shares
+    skipped = [share * chance for share, chance in zip(shares, chances, strict=True)]
+    turns = [route.replicas if route.queues else 0 for route in routes]
+    passed_on = _redirect(routes, skipped, turns)
+    return [
+        (share + further) * (1 - chance)
+        for share, further, chance in zip(shares, passed_on, chances, strict=True)
+    ]
 
 
 def _get_full_chance(route: Route, backlogs: Mapping[str, Backlog]) -> float:

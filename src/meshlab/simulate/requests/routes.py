@@ -37,6 +37,8 @@ _MIN_OWN_SHARE = 0.01
 """The part of an uplink's free bandwidth that even an idle chain gets."""
 _BUFFERED_SHARE = 0.5
 """A full uplink or link holds messages for this share of the timeout, and drops the excess."""
+_FALLBACK_SHARE = 1e-9
+"""The share of a replica that gets an origin's requests only while the nearer ones are at a proxy's limit."""
 
 Connections = tuple[tuple[tuple[str, float], ...], ...]
 """For each origin, the machines that it is connected to, and the share of each."""
@@ -142,6 +144,7 @@ class Router:
         self._name = name
         self._origins = origins
         self._replicas = replicas
+        self._has_proxy_limit = any(server.max_in_flight < math.inf for server in replicas.values())
         self._message_bits = message_bits
         self._internet = get_internet_routes(topology)
         self._own_traffic = own_traffic
@@ -174,6 +177,8 @@ class Router:
             shares = self._spread(view.endpoints, site_shares.get(index))
             if kept:
                 shares = _keep_connections(dict(kept[index]), shares)
+            if self._has_proxy_limit:
+                shares = _add_fallbacks(view.endpoints, shares)
             routes.append(self._list_routes(index, state, shares, servers))
         return Routing(rate, load, weights, tuple(routes), servers)
 
@@ -197,8 +202,11 @@ class Router:
         sites = {endpoint.machine: self._get_site(endpoint.machine) for endpoint in endpoints}
         if site_shares is None:
             return {machine: 1 / len(sites) for machine in sites}
-        counts = Counter(sites.values())
-        return {machine: site_shares[site] / counts[site] for machine, site in sites.items()}
+        # A proxy passes the share of a removed replica on to all others. That must not change the shares of the sites.
+        counts = Counter(sites[endpoint.machine] for endpoint in endpoints if not endpoint.is_removed)
+        parts = {machine: site_shares[site] / counts[site] for machine, site in sites.items()}
+        total = sum(parts.values())
+        return {machine: part / total for machine, part in parts.items()}
 
     def _list_routes(
         self, index: int, state: ServiceState, shares: Mapping[str, float], servers: dict[str, Server]
@@ -357,6 +365,18 @@ def _build_channel(limit: float, timeout_s: float) -> Server:
     return Server(
         limit, Distribution.constant(1 / limit), math.inf, drops_abandoned=False, max_in_flight=buffered
     )
+
+
+def _add_fallbacks(endpoints: Sequence[Endpoint], shares: dict[str, float]) -> dict[str, float]:
+    """Give every replica that answers a route, because a proxy rejects a request only if all of them are full.
+
+    Users who are still sent to a dead replica get none. How they leave it does not depend on that limit.
+    """
+    dead = (endpoint for endpoint in endpoints if endpoint.failure and not endpoint.is_removed)
+    if any(shares[endpoint.machine] for endpoint in dead):
+        return shares
+    answering = (endpoint.machine for endpoint in endpoints if not endpoint.failure)
+    return shares | {machine: _FALLBACK_SHARE for machine in answering if not shares[machine]}
 
 
 def _keep_connections(before: Mapping[str, float], new: Mapping[str, float]) -> dict[str, float]:
