@@ -8,6 +8,7 @@ import meshlab
 from meshlab.model import MeshlabError
 from meshlab.simulate.paths.hops import format_failed_share
 from support.chain_designs import EXPOSED, build_pair, build_two_sites, with_users
+from support.generated_designs import generate_design
 
 EUROPE = {"name": "europe", "share": "70%", "latency": {"dc-1": "45ms", "dc-2": "8ms"}}
 AMERICA = {"name": "america", "share": "30%", "latency": {"dc-1": "10ms", "dc-2": "50ms"}}
@@ -35,6 +36,26 @@ def test_a_busy_site_passes_users_on_before_any_request_fails(placed):
     assert busy["p50_ms"] < 20 < 90 < busy["p99_ms"]
     shedding = placed.update("ethereum", proxy={"max-in-flight": 100})
     assert ask(shedding, load=10_000)["failed_fraction"] == pytest.approx(0.2, abs=0.001)
+
+
+def test_a_full_site_is_no_rejection_while_another_has_room():
+    """All users are nearest to a site that is under 80 % full, so only the proxy's limit sends any to the other."""
+    cluster = build_two_sites().update("ethereum", max_requests_per_second=500, proxy={"max-in-flight": 4})
+    cluster = with_users(cluster, EUROPE | {"share": "100%"})
+    shares = [ask(cluster, load=rate)["failed_fraction"] for rate in (200, 300, 390, 410, 500)]
+    assert shares == sorted(shares) and shares[2] < 0.01
+    assert ask(cluster, load=390)["p95_ms"] > 2 * 45
+
+
+def test_a_lost_replica_behind_a_proxy_leaves_the_others_equally_loaded():
+    """Two of its three replicas are in one site. Each can serve 500 of the 630 requests per second."""
+    chain = generate_design(137).fail("ethereum-1").workloads().loc["ethereum"]
+    assert chain["load"] == pytest.approx(630 / 1000)
+
+
+@pytest.mark.parametrize(("share", "text"), [(0.9497, "94.9 %"), (0.9503, "95 %"), (0.00997, "0.9 %")])
+def test_a_share_is_not_rounded_into_another_state(share, text):
+    assert format_failed_share(share) == text
 
 
 def test_equal_groups_of_users_get_equal_answers(placed):

@@ -7,6 +7,8 @@ from dataclasses import asdict, dataclass
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Literal
 
+from meshlab.model.states import classify_failed_share
+
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
@@ -157,11 +159,13 @@ def _find_quantile(ordered: NDArray[np.float64], probability: float) -> Quantile
 
 
 def format_failed_share(fraction: float) -> str:
-    """Format a fraction of requests, without rounding it to none or all."""
+    """Format a fraction of requests, without rounding it to none, to all, or to a share that has another state."""
     percent = 100 * fraction
-    if percent >= 99:
+    rounded = Decimal(f"{percent:.2g}")
+    changes_state = classify_failed_share(float(rounded) / 100) is not classify_failed_share(fraction)
+    if percent >= 99 or changes_state:
         return f"{math.floor(10 * percent) / 10:g} %"
-    return f"{Decimal(f'{percent:.2g}'):f} %"
+    return f"{rounded:f} %"
 
 
 def replace_infinities(value: Any) -> Any:
