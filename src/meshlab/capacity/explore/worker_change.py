@@ -46,8 +46,8 @@ class WorkerChange:
     """Uncordon and resize some machines, add and remove workers, and enlarge disks, volumes, links, quotas and limits.
 
     `added` holds the machine that each new worker copies, at the new worker's size and location. `monthly` is the
-    median extra cost in USD, or None if a machine has no price. It is a lower bound if `unpriced` names parts that it
-    leaves out. `cores` and `memory` (bytes) are the added capacity.
+    rise of the median bill in USD, or None if a machine has no price. It is a lower bound if `unpriced` names parts
+    that it leaves out. `cores` and `memory` (bytes) are the added capacity.
     """
 
     size: str = "1x"
@@ -234,7 +234,7 @@ def price_changes(
         priced_changes.append(
             replace(
                 change,
-                monthly=float(np.median(new_cost - cost)) if is_priced else None,
+                monthly=float(np.median(new_cost) - np.median(cost)) if is_priced else None,
                 unpriced=(*left_out, *_list_foreign_prices(topology, variant, sampler)) if is_priced else (),
                 cores=_sum_machines(variant, "cores") - _sum_machines(topology, "cores"),
                 memory=_sum_machines(variant, "memory") - _sum_machines(topology, "memory"),
