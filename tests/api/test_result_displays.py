@@ -152,13 +152,15 @@ def test_an_unknown_size_leaves_the_first_limit_of_a_chain_open():
 
 def test_the_advised_rows_make_the_size_known():
     assert find_unknown_storage(HOODI.with_inputs(growth=[SIZE])) == {"ethereum": "data growth"}
-    assert HOODI.with_inputs(growth=[SIZE, GROWTH]).size_workers(on=DAY).status in ("holds", "no-growth-data")
+    rated = HOODI.update("ethereum", requests_per_second=100, max_requests_per_second=1000)
+    assert rated.size_workers(on=DAY).status == "unknown"
+    assert rated.with_inputs(growth=[SIZE, GROWTH]).size_workers(on=DAY).status in ("holds", "no-growth-data")
 
 
-def test_more_demand_for_an_unknown_load_never_holds():
+def test_an_unknown_load_never_holds_before_or_after_more_demand():
     cluster = meshlab.load(ETHEREUM.to_dict() | {"demand": [{"at": "2026-12-10", "scale": 2}]})
     statuses = [cluster.size_workers(horizon, on=DAY).status for horizon in ("5d", "1mo")]
-    assert statuses == ["holds", "unknown"]
+    assert statuses == ["unknown", "unknown"]
 
 
 def test_the_forecast_follows_the_stated_growth():

@@ -111,7 +111,7 @@ def test_the_headline_names_the_first_loss_that_is_not_survived():
 
 def test_an_unknown_load_is_never_said_to_hold():
     result = forecast(meshlab.load("hardened"))
-    assert result.headroom.status == "holds"
+    assert result.headroom.status == "unknown"
     assert "unknown" in result.title and "holds" not in result.title
 
 

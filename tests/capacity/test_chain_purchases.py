@@ -117,7 +117,7 @@ def test_traffic_through_aws_is_billed_grows_and_fills_the_link():
     )
     assert (after.budget_date - DAY).days == pytest.approx(365.25 * 0.1 / 0.25, abs=1)
     assert "us-east-1--dc-1" in after.schedule()["change"].iloc[0]
-    assert after.fixed.size_workers(on=DAY).status == "holds"
+    assert after.fixed.size_workers(on=DAY).date is None
 
 
 def test_bundled_egress_has_volume_tiers():

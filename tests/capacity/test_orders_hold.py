@@ -144,3 +144,20 @@ def test_the_orders_keep_a_level_that_n_plus_one_does_not_ask_for():
     assert {order.needed_by for order in schedule.orders if order.change.replicas} == {step_day}
     assert [replica.machine.site for replica in sizing.fix.replicas] == ["site-3"]
     assert not list_failing(sizing.fix.apply(design), DAYS, {"ethereum": Level.SITE})
+
+
+def test_the_price_of_an_order_is_the_rise_of_the_bill():
+    """Design 9010 has uncertain prices of traffic, whose medians do not add up."""
+    _, schedule = plan(generate_design(9010))
+    order = schedule.orders[0]
+    assert order.change.monthly == pytest.approx(order.usd_per_month - schedule.usd_today)
+
+
+def test_n_plus_one_is_unknown_until_every_chain_has_a_rate(pair):
+    unrated = pair.update("ethereum", requests_per_second=None)
+    for cluster, status in ((unrated, "unknown"), (pair, "holds")):
+        sizing = cluster.size_workers("1mo")
+        assert sizing.status == status
+        assert [p.headroom.status for p in sizing.pools if MACHINES[0] in p.headroom.machines] == [status]
+        assert cluster.capacity(horizon="1mo").headroom.status == status
+        assert meshlab.compare({"it": cluster}, samples=100).to_frame().loc["it", "n_plus_one"] == status

@@ -87,9 +87,13 @@ def test_compare_has_the_p99_of_the_search_and_shows_a_faster_group_beside_a_slo
     assert far_ms - near_ms == pytest.approx(70, abs=5)
 
 
-def test_identical_designs_show_no_row():
+def test_identical_designs_show_only_an_unknown_n_plus_one():
     cluster = build_hosted_cluster()
-    assert meshlab.compare({"a": cluster, "b": cluster}, horizon="1mo", samples=100)._split_rows().shown.empty
+    comparison = meshlab.compare({"a": cluster, "b": cluster}, horizon="1mo", samples=100)
+    assert comparison._split_rows().shown.to_dict("index") == {
+        "N+1 capacity": {"a": "unknown", "b": "unknown"}
+    }
+    assert "holds for 1 month is unknown" in comparison.title
 
 
 def test_the_advice_on_clients_counts_the_replicas_that_have_others():

@@ -188,9 +188,8 @@ def _describe_price(design: EvaluatedDesign, rival: EvaluatedDesign) -> str:
 def _describe_n_plus_one(designs: Sequence[EvaluatedDesign]) -> str:
     period = span(designs[0].conditions.horizon_s)
     limits = {design.label: design.headroom.first_limit for design in designs}
-    lasting = [design for design in designs if limits[design.label].status == "holds"]
-    if proven := [design.label for design in lasting if design.are_chains_proven]:
-        return f"N+1 capacity holds for {period} with: {format_name_list(proven)}"
+    if lasting := [label for label, limit in limits.items() if limit.status == "holds"]:
+        return f"N+1 capacity holds for {period} with: {format_name_list(lasting)}"
     if undated := [label for label, limit in limits.items() if limit.status not in ("ends", "lost")]:
         return f"Whether N+1 capacity holds for {period} is unknown for: {format_name_list(undated)}"
     if all(limit.status == "lost" for limit in limits.values()):

@@ -318,10 +318,7 @@ def _read_worst_downtime(design: EvaluatedDesign) -> Reading:
 
 
 def _read_status(design: EvaluatedDesign) -> Reading:
-    limit = design.headroom.first_limit
-    text = describe_status(limit)
-    is_unproven = limit.status in ("holds", "no-growth-data") and not design.are_chains_proven
-    return Reading("▲ partly unknown" if is_unproven else text)
+    return Reading(describe_status(design.headroom.first_limit))
 
 
 def _read_n_plus_one(design: EvaluatedDesign) -> Reading:

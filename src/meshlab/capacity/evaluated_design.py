@@ -88,11 +88,6 @@ class EvaluatedDesign:
         return get_loss_table(self.resolved)
 
     @property
-    def are_chains_proven(self) -> bool:
-        """Whether every chain is known to have N+1, apart from a missed fork."""
-        return all(finding.holds for finding in self.upgraded.table.judge_all())
-
-    @property
     def failing_findings(self) -> list[ChainFinding]:
         """The findings of the chains that lack N+1, apart from a missed fork."""
         return [finding for finding in self.upgraded.table.judge_all() if finding.status is Status.FAILS]

@@ -17,7 +17,7 @@ from datetime import date
 
 from meshlab.base.messages.sanitize import format_count
 from meshlab.capacity.evaluated_design import TOLERANCE, EvaluatedDesign, is_worse
-from meshlab.capacity.forecast.exhaustion import describe_unknown_inputs
+from meshlab.capacity.forecast.exhaustion import describe_unknown_sizes
 from meshlab.capacity.forecast.headroom import Headroom, PoolHeadroom
 from meshlab.capacity.forecast.overloads import REQUEST_LOAD
 from meshlab.capacity.forecast.projection import SINGLE_NODE
@@ -188,8 +188,8 @@ def _describe_level(design: EvaluatedDesign, chain: str) -> str:
 
 def _describe_headroom(design: EvaluatedDesign) -> str:
     headroom = design.n_plus_one
-    is_known = design.are_chains_proven and not describe_unknown_inputs(design.demand, design.horizon_days)
-    if headroom.status in ("holds", "no-growth-data") and not is_known:
+    lacks_input = headroom.unproven_chains or describe_unknown_sizes(design.demand, design.horizon_days)
+    if headroom.status in ("holds", "no-growth-data") and lacks_input:
         return "partly unknown"
     labels = {"ends": f"until {headroom.date}", "no-growth-data": "holds today"}
     return labels.get(headroom.status, headroom.status)

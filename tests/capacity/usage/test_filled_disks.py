@@ -28,7 +28,7 @@ def measure(cluster: meshlab.Cluster, **series_gb: object) -> meshlab.Cluster:
 def test_an_exceeded_claim_is_a_visible_warning_and_no_shortage(cluster, is_measured):
     design = measure(cluster, used=range(1656, 1687)) if is_measured else cluster
     capacity = design.capacity(horizon="6mo", samples=100)
-    assert capacity.fits and capacity.headroom.first_limit.status == "holds"
+    assert capacity.fits and capacity.headroom.first_limit.date is None
     assert "500 GB" in repr(capacity)
 
 

@@ -46,6 +46,7 @@ from meshlab.review.blockers import describe_blockers
 from meshlab.review.compatibility import parse_version
 from meshlab.review.table import NO_BRING_UP_RISK
 from meshlab.simulate.verdict.headlines import describe_row, describe_survival
+from meshlab.simulate.verdict.row import Status
 from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
 
 if TYPE_CHECKING:
@@ -113,10 +114,14 @@ class DesignCheck(Result):
     def _list_failed_questions(self) -> list[str]:
         return [answer.question for answer in self._answers if answer.problems]
 
+    @property
+    def _has_unknown_chain(self) -> bool:
+        return self._after.upgraded.table.status is Status.UNKNOWN
+
     def _list_unknown_answers(self) -> list[str]:
         """Return the questions that lack an input. `passed` ignores them, unless the base had that input."""
         is_unknown = {
-            "N+1": self._after.n_plus_one.status == "unknown",
+            "N+1": self._after.n_plus_one.status == "unknown" or self._has_unknown_chain,
             "capacity": bool(describe_unknown_storage(self._after.topology)),
         }
         return [question for question in is_unknown if is_unknown[question]]
@@ -182,7 +187,7 @@ class DesignCheck(Result):
 
     def _iter_limits(self) -> Iterator[str]:
         before, after = self._before, self._after
-        if before and not (after.are_chains_proven or after.failing_findings):
+        if before and self._has_unknown_chain:
             yield f"{describe_survival(after.upgraded.table)}."
         has_patches = any(resolve_talos_options(after.topology, m).patches for m in after.topology.machines)
         if has_patches and (self._change.reconfigured or self._change.reboots):

@@ -72,7 +72,7 @@ class _NodeLoad(NamedTuple):
 
 def compute_pool_totals(sizing: Sizing, orders: Sequence[WorkerChange] = ()) -> PoolTotals | None:
     """Return the totals of the pool and resource that run out first; None if sizes or requests are unknown."""
-    if not sizing.pools or sizing.headroom.first_limit.status == "unknown":
+    if not sizing.pools or sizing.headroom.missing_input:
         return None
     demand = sizing.demand
     pool = _choose_pool(sizing)

@@ -57,42 +57,34 @@ def find_first_limit(demand: ClusterDemand, horizon: float, progress: Progress |
         pools=tuple(sorted(pools, key=lambda pool: pool.date or date.max)),
     )
     limit = _find_earlier_limit(headroom, demand) if exhaustions else headroom
-    if unknown := describe_unknown_inputs(demand, last_day):
+    unknown = describe_unknown_sizes(demand, last_day)
+    if unknown or headroom.unproven_chains:
         headroom, limit = (_mark_unknown(result, unknown, demand) for result in (headroom, limit))
     return headroom.with_first_limit(limit) if exhaustions else headroom
 
 
-def describe_unknown_inputs(demand: ClusterDemand, last_day: int) -> str:
-    """Describe the missing inputs that leave it unknown when a chain runs out."""
-    end = demand.day + timedelta(last_day)
-    sentences = [describe_unknown_storage(resolve(demand.design, end).topology)]
-    steps = [step for step in demand.design.demand if step.at <= end.isoformat() and step.scale > 1]
-    unplanned = dict.fromkeys(
-        load.workload.name
-        for load in demand.chain_loads
-        if not load.is_known
-        and any(not step.workloads or load.workload.name in step.workloads for step in steps)
-    )
-    if unplanned:
-        sentences.append(
-            f"The request load of {first_few(list(unplanned))} is unknown, so more demand adds no replica"
-        )
-    return ". ".join(filter(None, sentences))
+def describe_unknown_sizes(demand: ClusterDemand, last_day: int) -> str:
+    """Describe the chains that start within `last_day` days, and whose storage is unknown."""
+    return describe_unknown_storage(resolve(demand.design, demand.day + timedelta(last_day)).topology)
 
 
 def _mark_unknown(headroom: Headroom, unknown: str, demand: ClusterDemand) -> Headroom:
-    """Replace an answer that nothing runs out with the `unknown` inputs, or else add them to the summary."""
+    """Withdraw every claim that nothing runs out, for the cluster and for the pools of the chains that lack an input.
+
+    `unknown` replaces such an answer, and is added to any other. An answer already names its unproven chains.
+    """
     design = demand.design
-    machines = {name for chain in find_unknown_storage(design) for name in design.workload(chain).machines}
+    chains = (*find_unknown_storage(design), *headroom.unproven_chains)
+    machines = {name for chain in chains for name in design.workload(chain).machines}
     pools = tuple(
-        replace(pool, status="unknown", summary=unknown)
+        replace(pool, status="unknown", summary=unknown or pool.summary)
         if pool.status in _HOLDING and machines.intersection(pool.machines)
         else pool
         for pool in headroom.pools
     )
     if headroom.status not in _HOLDING:
-        return replace(headroom, pools=pools, remarks=(*headroom.remarks, unknown))
-    return replace(headroom, pools=pools, status="unknown", answer=unknown)
+        return replace(headroom, pools=pools, remarks=tuple(filter(None, (*headroom.remarks, unknown))))
+    return replace(headroom, pools=pools, status="unknown", answer=unknown or headroom.answer)
 
 
 def _find_first_date(*dates: date | None) -> date | None:

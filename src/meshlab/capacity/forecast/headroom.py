@@ -184,6 +184,8 @@ class Headroom:
     unknown_loads: str = ""
     """The one of the `omissions` that names the chains whose request capacity is unknown."""
     overloads: tuple[Overload, ...] = ()
+    unproven_chains: tuple[str, ...] = field(default=(), repr=False, kw_only=True)
+    """If N+1 capacity has no end date, the chains that are not known to have it today and at the horizon."""
     _first_limit: Headroom | None = field(default=None, repr=False, kw_only=True)
 
     @property

@@ -101,6 +101,8 @@ class _HeadroomBuilder:
         }
         self._growing_workloads = self._find_growing_workloads()
         self._overloads = list_overloads(demand.resolved, last_day, demand.growth_factor)
+        at_horizon = demand.resolved.look_ahead(last_day, MEDIAN, demand.growth_factor)
+        self._tables = get_loss_table(demand.resolved), get_loss_table(at_horizon)
         self._load_warnings = list_possible_overloads(demand.resolved)
         self._unknown_reason = (
             self._explain_unknown() or self._explain_unknown_limit() or next(iter(self._load_warnings), "")
@@ -198,6 +200,7 @@ class _HeadroomBuilder:
             unmeasured_nodes=self._unmeasured_nodes,
             pools=tuple(pools),
             overloads=self._overloads,
+            unproven_chains=() if headroom.date else self._list_unproven_chains(),
             exceptions=tuple(self._iter_exceptions()),
             coverage=self._scope,
             maxima=maxima,
@@ -209,6 +212,10 @@ class _HeadroomBuilder:
             unexplained=tuple(unexplained),
         )
         return replace(headroom, remarks=tuple(self._iter_remarks(headroom)))
+
+    def _list_unproven_chains(self) -> tuple[str, ...]:
+        findings = (finding for table in self._tables for finding in table.judge_all())
+        return tuple(dict.fromkeys(finding.service for finding in findings if not finding.holds))
 
     def _rank(self, pool: PoolHeadroom) -> tuple[Date, bool, int]:
         """Order the pools by date. On one day, a broken network comes first, and then the worst chain."""
@@ -349,10 +356,8 @@ class _HeadroomBuilder:
 
     def _describe_holding(self, period: str) -> str:
         """Say that the pods fit for a period. With chains, N+1 holds only if their findings do."""
-        design = self._demand.resolved
         domains = " or ".join(self._domains)
-        today = get_loss_table(design)
-        last = get_loss_table(design.look_ahead(self._last_day, MEDIAN, self._demand.growth_factor))
+        today, last = self._tables
         if not last.services:
             return f"N+1 capacity for the loss of any one {domains} holds {period}"
         for table in (today, last):

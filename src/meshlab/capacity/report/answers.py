@@ -26,8 +26,6 @@ from meshlab.simulate.availability import ServiceAvailability, availability
 from meshlab.simulate.availability.long_run import estimate_yearly_requests
 from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
 from meshlab.simulate.latency import REQUESTS, CommitLatency, Latency, NoSuchRequest, commit_latency, latency
-from meshlab.simulate.verdict.finding import combine_statuses
-from meshlab.simulate.verdict.row import Status
 from meshlab.simulate.verdict.table import LossTable, get_loss_table
 
 TWO_YEARS = 730 * 86_400.0
@@ -75,12 +73,6 @@ class Answers:
     def table(self) -> LossTable:
         """The table of losses. A missed fork is a risk of its own, so clients count as upgraded."""
         return get_loss_table(self.design.upgraded)
-
-    @property
-    def chain_status(self) -> Status | None:
-        """Whether every chain has N+1 today; None without chains."""
-        findings = self.table.judge_all()
-        return combine_statuses(finding.status for finding in findings) if findings else None
 
     @property
     def services_down(self) -> list[str]:

@@ -90,7 +90,7 @@ def span(seconds: float) -> str:
     """Format a planning horizon, in months if it is a whole number of them."""
     months = seconds / (YEAR / 12)
     if months >= 1 and abs(months - round(months)) < 0.05:
-        return f"{round(months)} months"
+        return counted(round(months), "month")
     return years(seconds / 86_400)
 
 

@@ -16,7 +16,7 @@ from meshlab.model.chains.load import accepts_no_spare
 from meshlab.model.resolved_design import ResolvedDesign, resolve
 from meshlab.simulate.paths.state import SettledState
 from meshlab.simulate.requests.model import ChainRequests, Demand, list_modelled_services
-from meshlab.simulate.verdict.finding import Finding
+from meshlab.simulate.verdict.finding import Finding, combine_statuses
 from meshlab.simulate.verdict.losses import NO_LOSS, Level, Loss, group_losses, list_failed_components
 from meshlab.simulate.verdict.row import LossRow, Status
 
@@ -139,6 +139,12 @@ class LossTable:
     def judge_all(self) -> list[Finding]:
         """Return the N+1 finding of each Service."""
         return [self.judge(name) for name in self.services]
+
+    @property
+    def status(self) -> Status | None:
+        """Whether every chain has N+1; None without chains."""
+        findings = self.judge_all()
+        return combine_statuses(finding.status for finding in findings) if findings else None
 
     def find_limit(self, service: str) -> Finding | None:
         """Return the finding of the lowest level that does not hold; None if every level does."""

@@ -67,7 +67,7 @@ def summarise(
     headline, notes = summarize_purchases(sizing, schedule)
     answer, *limits = sizing.headroom.sentences
     # The answer names that loss itself if N+1 fails for a chain, or holds for everything.
-    if results.chain_status is not Status.FAILS and verdict.assess_n_plus_one(results) != verdict.GOOD:
+    if results.table.status is not Status.FAILS and verdict.assess_n_plus_one(results) != verdict.GOOD:
         limits.append(describe_first_failure(results.table))
     if sizing.headroom.first_limit.status == "ends":  # An unknown input may end capacity before that date.
         limits += sizing.headroom.warnings
@@ -143,15 +143,15 @@ def build_sections(summary: Summary, results: Answers, sources: Sources) -> tupl
 
 def _describe_fix(sizing: Sizing) -> tuple[str, str]:
     """Return a verdict, and the fix with its price or the reason that there is none."""
-    status = sizing.headroom.first_limit.status
+    limit = sizing.headroom.first_limit
     if sizing.is_automatic:
         return "● none needed", sizing.fix_lines[0]
     if fix := sizing.fix:
-        label = "Fix in case of fast growth" if status == "holds" else "Fix"
+        label = "Fix in case of fast growth" if limit.earliest and not limit.date else "Fix"
         return verdict.NEEDED, f"{label}: {fix.description} ({fix.price})"
-    if status in ("lost", "ends"):
+    if limit.date:
         return verdict.NEEDED, next(iter(sizing.fix_lines), "No change of the workers fixes this")
-    if status == "unknown":
+    if limit.status == "unknown":
         return verdict.UNKNOWN, "Whether the workers need a change is unknown"
     return "● none needed", "The workers need no change"
 

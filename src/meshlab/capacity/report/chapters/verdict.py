@@ -89,9 +89,9 @@ def _qualify_partial_result(verdict: Verdict) -> Verdict:
 def assess_n_plus_one(results: Answers) -> str:
     """Return the worse of the verdicts on the chains and on the pods."""
     status = results.sizing.headroom.first_limit.status
-    if status == "lost" or results.chain_status is Status.FAILS:
+    if status == "lost" or results.table.status is Status.FAILS:
         return BAD
-    if status == "unknown" or results.chain_status is Status.UNKNOWN:
+    if status == "unknown" or results.table.status is Status.UNKNOWN:
         return UNKNOWN
     return "▲ for now" if status == "ends" else GOOD
 
@@ -122,7 +122,7 @@ def _assess_capacity(results: Answers, sources: Sources) -> Assessment:
         if len(shortfalls) > 1:
             text += f" (and {len(shortfalls) - 1:,} more)"
         return Assessment(BAD, numbered(text, capacity.get_shortfall_basis(shortfalls[0], sources)))
-    if results.chain_status is Status.FAILS:
+    if results.table.status is Status.FAILS:
         survival = describe_survival(results.table)
         return Assessment(BAD, numbered(survival, redundancy.get_basis(results, sources)))
     if mark == BAD:
@@ -154,7 +154,7 @@ def _assess_horizon(results: Answers, sources: Sources) -> Assessment:
         text = capacity.describe_risk(riskiest, results.horizon)
         answer = numbered(text, capacity.get_resource_basis(riskiest, sources))
         return Assessment(BAD if riskiest.within_horizon > 0.5 else AT_RISK, answer)
-    if limit.status != "holds" or assess_n_plus_one(results) == UNKNOWN:
+    if limit.status != "holds":
         return Assessment(UNKNOWN, answer)
     return Assessment(AT_RISK if limit.earliest else GOOD, answer)
 
@@ -183,7 +183,7 @@ def _assess_availability(results: Answers, sources: Sources) -> Assessment | Non
     if results.topology.not_ready:
         answer += (", once the NotReady nodes are repaired",)
     if failure := describe_first_failure(results.table):
-        mark = BAD if results.chain_status is Status.FAILS else AT_RISK
+        mark = BAD if results.table.status is Status.FAILS else AT_RISK
         return Assessment(mark, (*answer, *numbered(f". {failure}", redundancy.get_basis(results, sources))))
     if any(len(cut_set.events) == 1 for service in services for cut_set in service.cut_sets[:1]):
         return Assessment(AT_RISK, (*answer, ". A single failure can take a service down"))
