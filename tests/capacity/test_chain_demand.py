@@ -227,7 +227,7 @@ def test_a_series_does_not_make_an_unmeasured_limit_due(column):
 
 
 @pytest.mark.parametrize(
-    ("cores", "limit", "status"), [(14, None, "unknown"), (8, None, "holds"), (14, 4000, "holds")]
+    ("cores", "limit", "status"), [(14, None, "unknown"), (8, None, "unknown"), (14, 4000, "holds")]
 )
 def test_steady_cpu_use_that_may_not_fit_on_the_survivor_leaves_n_plus_one_unknown(
     pair, cores, limit, status
@@ -235,7 +235,7 @@ def test_steady_cpu_use_that_may_not_fit_on_the_survivor_leaves_n_plus_one_unkno
     cluster = with_columns(with_requests(pair, 3000, limit), {"ethereum cpu (cores)": float(cores)})
     sizing = cluster.size_workers("3mo")
     assert sizing.status == status
-    assert ("14 of its 8 cores" in sizing.title) == (status == "unknown")
+    assert ("14 of its 8 cores" in sizing.title) == (cores == 14 and not limit)
 
 
 def test_the_command_describes_an_order_once(pair, tmp_path):
@@ -306,7 +306,7 @@ def test_less_than_a_vendor_recommends_is_only_a_warning(chain, machine, pod):
     for name in cluster.workload(chain).machines:
         cluster = cluster.update(name, **machine)
     answer = cluster.capacity(horizon="12mo", samples=100).to_dict()
-    assert (answer["headroom"]["status"], answer["shortages"]) == ("holds", [])
+    assert (answer["headroom"]["date"], answer["shortages"]) == (None, [])
     assert not (answer["fix"] or {}).get("resized")
     assert any(f"{chain} requests" in text for text in answer["below_recommendation"])
 
