@@ -17,8 +17,8 @@ from meshlab.simulate.verdict.table import get_loss_table
 from support.generated_designs import CURRENT_LIGHTHOUSE, generate_design, three_site_design
 
 DAYS = 365
-CI_SEEDS = (*range(12), 38)
-"""In design 38, only replicas near the users end the timeouts."""
+CI_SEEDS = (*range(12), 38, 258)
+"""In design 38, only replicas near the users end the timeouts. In design 258, only a longer timeout does."""
 OTHERS = ("solana", "tron", "worker-1", "worker-3", "worker-4", "worker-6")
 MACHINES = ("worker-2", "worker-5")
 
@@ -40,10 +40,14 @@ def list_failing(design, days, levels):
 )
 def test_each_order_comes_in_time_and_no_level_drops(seed):
     design = generate_design(seed)
+    sizing, schedule = plan(design)
+    for obstacle in sizing.obstacles:
+        assert "`request-timeout`, so raise that" in obstacle.describe(today())
+        design = design.update(obstacle.row.service, request_timeout="10s")
+        sizing, schedule = plan(design)
+    assert not sizing.obstacles
     table = get_loss_table(resolve(design))
     levels = {chain: table.find_kept_level(chain) for chain in table.services}
-    sizing, schedule = plan(design)
-    assert not sizing.obstacles
     ordered, applied_on = design, today()
     for order in schedule.orders:
         if order.needed_by > applied_on:

@@ -51,11 +51,11 @@ class ChainStep(NamedTuple):
 
 
 class Obstacle(NamedTuple):
-    """A `row` that fails from a `day` on, and that no order helps. It may fail even for idle replicas."""
+    """A `row` that fails from a `day` on, and that no order helps. `idle_row` is set if idle replicas fail too."""
 
     day: date
     row: LossRow
-    fails_when_idle: bool
+    idle_row: LossRow | None
 
     def describe(self, today: date) -> str:
         """Return a sentence on why no order helps, with the setting to change."""
@@ -64,11 +64,10 @@ class Obstacle(NamedTuple):
         return f"No order helps {row.service} {describe_condition(row.loss)}{since}: {self._advise()}"
 
     def _advise(self) -> str:
-        row = self.row
-        is_too_slow = row.problem is Problem.MAX_LATENCY or row.bottleneck.resource is Resource.TIMEOUT
-        if self.fails_when_idle and is_too_slow:
-            key = "max-latency" if row.problem is Problem.MAX_LATENCY else "request-timeout"
-            return f"even idle replicas exceed its `{key}`, so raise that or shorten `service-time`"
+        row, idle = self.row, self.idle_row
+        if idle and idle.bottleneck.resource is not Resource.ROUTE:
+            key = "max-latency" if idle.problem is Problem.MAX_LATENCY else "request-timeout"
+            return f"even the answers of idle replicas take longer than its `{key}`, so raise that"
         if chain_changes.count_missing_replicas(row) > MAX_REPLICAS:
             return f"it needs over {MAX_REPLICAS} more replicas, so check its request rate and its limit"
         if row.loss.kind in ("site", "provider"):
@@ -163,14 +162,14 @@ class ChainPlanner:
             days = max(days, end.days)
             row = end.finding.deciding_row
             assert row is not None
-            fails_when_idle = self._fails_when_idle(row, steps, end.days)
+            idle_row = self._find_idle_failure(row, steps, end.days)
             for change in self._iter_proposals(chain, end, row, strategies[chain], steps):
                 trial = [*steps, ChainStep(days, change, chain, row.loss)]
-                if self._helps(trial, row, end.days, fails_when_idle):
+                if self._helps(trial, row, end.days, fails_when_idle=idle_row is not None):
                     steps = trial
                     break
             else:
-                obstacles.append(Obstacle(self._get_date(days), row, fails_when_idle))
+                obstacles.append(Obstacle(self._get_date(days), row, idle_row))
                 steps = [step for step in steps if (step.chain, step.days) != (chain, days)]
                 if row.loss.level:
                     levels[chain] = Level(row.loss.level - 1)
@@ -227,15 +226,16 @@ class ChainPlanner:
     def _look_ahead(self, steps: Sequence[ChainStep], days: int) -> ResolvedDesign:
         return self._resolve(steps).look_ahead(days, CONFIDENCE, self._demand.growth_factor)
 
-    def _fails_when_idle(self, row: LossRow, steps: Sequence[ChainStep], days: int) -> bool:
-        """Return whether a row has its replicas, and fails without any load, so that more capacity cannot help."""
+    def _find_idle_failure(self, row: LossRow, steps: Sequence[ChainStep], days: int) -> LossRow | None:
+        """Return a row without any load, if it has its replicas and still fails. More capacity cannot help it."""
         if _lacks_capacity(row):
-            return False
+            return None
         design = self._look_ahead(steps, days)
         idle = ChainRequests(
             row.cluster.before_failures, row.chain.service, Demand(_IDLE_RATE, design=design)
         )
-        return LossRow(idle, row.cluster, row.losses, design.coverage).status is Status.FAILS
+        idle_row = LossRow(idle, row.cluster, row.losses, design.coverage)
+        return idle_row if idle_row.status is Status.FAILS else None
 
     def _helps(self, steps: Sequence[ChainStep], row: LossRow, days: int, fails_when_idle: bool) -> bool:
         """Return whether the last step improves a row. Further steps may be needed until it holds."""
@@ -244,7 +244,7 @@ class ChainPlanner:
         rows = get_loss_table(self._look_ahead(steps, days)).list_rows(row.service, row.loss.level)
         after = next(other for other in rows if row.loss in other.losses)
         if fails_when_idle:
-            return not self._fails_when_idle(after, steps, days)
+            return self._find_idle_failure(after, steps, days) is None
         if steps[-1].change.replicas and not _lacks_capacity(row):
             return after.status is not Status.FAILS or _is_faster(after, row)
         if len(after.survivors) > len(row.survivors):
