@@ -49,14 +49,18 @@ def search(market):
 def test_a_budget_buys_another_site_and_other_clients(market, search):
     design = search.design(search.recommended)
     assert list_sites(design) == ["dc-1", "tyo"]
-    assert {workload.client for workload in design.platform.get_service("ethereum").workloads} == {"", "reth"}
+    members = design.platform.get_service("ethereum").workloads
+    assert {workload.consensus_client for workload in members} == {"", "lodestar"}
     figures = search.frontier().loc[search.recommended]
     assert figures["p99_asia_ms"] < 100 < search.to_frame().loc["today", "p99_asia_ms"]
     assert set(search.changes(search.recommended)) == {"new"}
 
 
-def test_a_recommended_client_without_a_usable_release_is_named_in_the_display(search):
-    assert "ghcr.io/paradigmxyz/reth:VERSION" in str(search)
+def test_no_design_has_a_client_without_a_usable_release(search):
+    for name in (*search.frontier().index, *search.steps().index):
+        assert not [
+            workload.name for workload in search.design(name).workloads if "VERSION" in workload.image
+        ]
 
 
 def test_every_design_is_complete_and_gives_its_figures_once_saved(search, tmp_path):
@@ -78,7 +82,8 @@ def test_a_site_that_states_no_failure_rate_gets_an_assumed_one(search):
 
 
 def test_no_design_of_the_frontier_beats_another(search):
-    rows = search.frontier()[COLUMNS].to_numpy()
+    frame = search.frontier()
+    rows = frame[[*COLUMNS, "p99_europe_ms", "p99_asia_ms"]].to_numpy()
     assert len(rows) > 2
     assert [int((rows <= row).all(axis=1).sum()) for row in rows] == [1] * len(rows)
 
@@ -86,7 +91,7 @@ def test_no_design_of_the_frontier_beats_another(search):
 def test_the_best_next_step_is_the_free_one(search):
     step = search.steps().loc[search.next_step]
     assert step["extra_usd_per_month"] == pytest.approx(0, abs=5)
-    assert "ethereum-reth" in search.design(search.next_step)
+    assert "ethereum-lodestar" in search.design(search.next_step)
 
 
 def test_a_promise_gets_the_cheapest_design_that_keeps_it(market, search):

@@ -62,17 +62,11 @@ def test_replicas_that_the_load_does_not_need_are_named():
 
 
 def test_a_budget_is_not_spent_on_slowing_a_group_of_users():
-    def build(usd, failed, **p99_s):
-        return Figures(
-            usd, failed, max(p99_s.values()), has_n_plus_one=False, keeps_promise=True, p99_by_group=p99_s
-        )
-
-    today = build(2500, 4e-4, europe=0.07, brazil=0.25)
-    near = build(2500, 2e-4, europe=0.07, brazil=0.25)
-    between = build(2700, 2e-4, europe=0.14, brazil=0.17)
-    everywhere = build(2900, 2e-4, europe=0.07, brazil=0.05)
-    assert choose([near, between], today, 3000, has_promise=False) == 0
-    assert choose([near, between, everywhere], today, 3000, has_promise=False) == 2
+    near = Figures(2500, 2e-4, p99_s=0.25)
+    between = Figures(2700, 2e-4, p99_s=0.17, is_worse=True)
+    everywhere = Figures(2900, 2e-4, p99_s=0.07)
+    assert choose([near, between], 3000, has_promise=False) == 0
+    assert choose([near, between, everywhere], 3000, has_promise=False) == 2
 
 
 def test_an_impossible_promise_names_the_common_causes(rented):

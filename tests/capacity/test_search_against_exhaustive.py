@@ -16,14 +16,12 @@ from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.forecast.fits import fits
 from meshlab.model.components.workload import Proxy
 from meshlab.simulate.availability.long_run import estimate_chain_year
-from support.design_problems import build_problem
+from support.design_problems import GROUPS, build_problem
 
 MARGIN = 0.95
+GROUP_MARGIN = 0.75
 PROXY = Proxy(max_in_flight=80, retries=1, health_check=2.0)
-OTHER_CLIENTS = {"client": "reth", "image": "ghcr.io/paradigmxyz/reth:VERSION"} | {
-    "consensus_client": "lodestar",
-    "consensus_image": "chainsafe/lodestar:VERSION",
-}
+OTHER_CLIENTS = {"consensus_client": "lodestar", "consensus_image": "chainsafe/lodestar:v2.2.0"}
 
 
 class Shape(NamedTuple):
@@ -35,9 +33,13 @@ class Shape(NamedTuple):
 
 
 class Figures(NamedTuple):
+    """The last two are the sums of the chains' p99s for each group of users."""
+
     usd: float
     failed: float
     p99_ms: float
+    europe_ms: float
+    asia_ms: float
 
 
 SHAPES = (
@@ -98,22 +100,37 @@ def search_exhaustively(cluster, shape):
                 compute_monthly_total(design, sampler).monthly.mid,
                 sum(year.rate * year.failed_fraction for year in years) / sum(year.rate for year in years),
                 1000 * max(p99_s for year in years for p99_s in year.p99_by_group.values()),
+                *(1000 * sum(year.p99_by_group[group] for year in years) for group in GROUPS),
             )
 
 
 def beats(design, other):
     """Whether a design is 5 % cheaper at the same quality, or 5 % better at the same price."""
     is_no_worse = all(a <= b * (1 + 1e-9) for a, b in zip(design, other, strict=True))
-    return is_no_worse and any(a < MARGIN * b for a, b in zip(design, other, strict=True))
+    return is_no_worse and any(a < MARGIN * b for a, b in zip(design[:3], other[:3], strict=True))
+
+
+def matches(design, other):
+    """Whether the other design is less than 5 % cheaper or better, and less than a quarter faster for each group."""
+    margins = (MARGIN, MARGIN, MARGIN, GROUP_MARGIN, GROUP_MARGIN)
+    return all(margin * a <= b for margin, a, b in zip(margins, design, other, strict=True))
+
+
+def read_figures(row, roles):
+    prefixes = [f"p99_{role}" for role in roles] if len(roles) > 1 else ["p99"]
+    sums = (sum(row[f"{prefix}_{group}_ms"] for prefix in prefixes) for group in GROUPS)
+    return Figures(*row[["usd_per_month", "failed_request_fraction", "p99_ms"]], *sums)
 
 
 def measure_saved(cluster, roles):
     rates = {role: cluster[role].requests_per_second for role in roles}
     failed = cluster.availability().to_frame()["failed_request_fraction"]
+    years = [estimate_chain_year(cluster.topology, role) for role in roles]
     return Figures(
         cluster.cost().total_usd_per_month,
         sum(rate * failed[role] for role, rate in rates.items()) / sum(rates.values()),
-        1000 * max(max(estimate_chain_year(cluster.topology, role).p99_by_group.values()) for role in roles),
+        1000 * max(year.p99_s for year in years),
+        *(1000 * sum(year.p99_by_group[group] for year in years) for group in GROUPS),
     )
 
 
@@ -128,16 +145,11 @@ def test_no_design_is_five_percent_cheaper_or_better(seed, tmp_path):
     designs = list(search_exhaustively(cluster, shape))
     budget = sorted(design.usd for design in designs)[len(designs) // 3]
     search = cluster.explore(budget=budget)
-    frame = search.frontier()[["usd_per_month", "failed_request_fraction", "p99_ms"]]
-    frontier = {name: Figures(*row) for name, row in frame.iterrows()}
+    frontier = {name: read_figures(row, shape.roles) for name, row in search.frontier().iterrows()}
 
     assert not [(name, d) for name, figures in frontier.items() for d in designs if beats(d, figures)]
     # The frontier also leaves out nothing: each design has a match on it.
-    assert not [
-        d
-        for d in designs
-        if not any(all(MARGIN * a <= b for a, b in zip(f, d, strict=True)) for f in frontier.values())
-    ]
+    assert not [d for d in designs if not any(matches(figures, d) for figures in frontier.values())]
     recommended = frontier[search.recommended]
     assert recommended.usd <= budget
     assert MARGIN * recommended.failed <= min(design.failed for design in designs if design.usd <= budget)

@@ -3,26 +3,11 @@
 import pytest
 
 import meshlab
-from meshlab.capacity.explore.chains.choice import Figures, choose
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.users import _advise_on_clients
 from meshlab.model.resolved_design import resolve
 from meshlab.simulate.verdict.table import get_loss_table
 from support.hosted import LARGE, add_candidate, build_hosted_cluster, with_offers
-
-
-def build_figures(usd, has_n_plus_one=True, **p99_s):
-    return Figures(usd, 1e-4, max(p99_s.values()), has_n_plus_one, keeps_promise=True, p99_by_group=p99_s)
-
-
-@pytest.mark.parametrize(("europe_s", "winner"), [(0.061, 0), (0.090, 1)])
-def test_only_a_noticeably_slower_group_rules_out_the_cheaper_design(europe_s, winner):
-    today = build_figures(4400, has_n_plus_one=False, europe=0.056, asia=0.210)
-    designs = [
-        build_figures(5900, europe=europe_s, asia=0.059),
-        build_figures(7300, europe=0.053, asia=0.055),
-    ]
-    assert choose(designs, today, float("inf"), has_promise=False) == winner
 
 
 @pytest.mark.long

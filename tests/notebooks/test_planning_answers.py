@@ -70,7 +70,6 @@ def test_the_chosen_design_is_saved_beside_the_spec(answers: dict[str, Any]) -> 
     saved = meshlab.load(spec.with_name("design.yaml"))
     figures = answers["search"].frontier().loc[answers["CHOICE"]]
     assert saved.cost().total_usd_per_month == pytest.approx(figures["usd_per_month"])
-    assert meshlab.load(spec).workloads == answers["cluster"].workloads != saved.workloads
     assert not saved.candidates
     offers = {offer["name"] for offer in saved.to_dict().get("offers", ())}
     assert offers == {machine.offer for machine in saved.machines if machine.offer}
@@ -82,6 +81,7 @@ def test_the_design_for_the_reference_survives_the_loss_of_any_machine(tmp_path:
     last = next(number for number, cell in enumerate(cells) if "design.save" in cell)
     run_code(project, cells[: last + 1])
     design = meshlab.load(project / "design.yaml")
+    assert meshlab.load(project / "cluster.yaml").workloads != design.workloads
     for machine in design.machines:
         assert design.fail(machine).to_frame().loc[list(CHAINS), "serving"].all()
     assert "error" not in set(design.review().to_frame()["severity"])

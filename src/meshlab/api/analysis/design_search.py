@@ -27,17 +27,15 @@ from meshlab.capacity.explore import Exploration
 from meshlab.capacity.explore.chain_servers import list_errors
 from meshlab.capacity.explore.chains.choice import SETTLED, describe_rule
 from meshlab.capacity.explore.chains.exploration import find_closest, iter_violations, to_exploration
-from meshlab.capacity.explore.chains.scores import NO_WORSE, ScoredDesign, is_slower
+from meshlab.capacity.explore.chains.scores import ScoredDesign, is_slower
 from meshlab.capacity.explore.chains.search import ChainSearch
 from meshlab.model import Topology
 from meshlab.model.chains.load import describe_unknown_loads
 from meshlab.model.chains.request_settings import get_caller_settings
-from meshlab.model.image_names import is_open_release
 from meshlab.model.resolved_design import resolve
-from meshlab.review.blockers import describe_blockers
+from meshlab.review.blockers import describe_blockers, describe_coming_fork
 from meshlab.simulate.availability import availability
 from meshlab.simulate.paths.hops import format_failed_share, replace_infinities
-from meshlab.simulate.verdict.finding import combine_statuses
 from meshlab.simulate.verdict.headlines import capitalize, describe_finding
 from meshlab.simulate.verdict.row import Status
 from meshlab.simulate.verdict.table import get_loss_table
@@ -48,6 +46,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 _MAX_SHOWN_DESIGNS = 6
+_DAY_S = 86_400
 _N_PLUS_ONE_LABELS = {Status.HOLDS: "yes", Status.UNKNOWN: "unknown", Status.FAILS: "no"}
 
 
@@ -100,8 +99,9 @@ class DesignSearch(Comparison):
         """Return the designs that no other beats in bill, failed requests and p99, the cheapest first.
 
         ``failed_request_fraction`` is the yearly share of all requests to the chains. ``p99_ms`` is that of the slowest
-        chain and group of users, and each group has a column too. With a promise, only the designs that keep it are
-        listed, if any does. A design in which a chain survives less than today beats only other such designs.
+        chain and group of users, and each group has columns too. A design that is much faster for a group is listed.
+        With a promise, only the designs that keep it are listed, if any does. A design that misses a requirement of the
+        recommendation beats only other such designs. ``n_plus_one`` is missing where a load is unknown.
         """
         return build_design_frame(self._search.frontier, self._search.today)
 
@@ -158,7 +158,7 @@ class DesignSearch(Comparison):
         for design in self._select_shown():
             name = f"{design.name} (recommended)" if design.name == self.recommended else design.name
             figures = (f"{design.usd_per_month:,.0f}", format_failed_share(design.failed_fraction))
-            spare = _N_PLUS_ONE_LABELS[combine_statuses(score.n_plus_one for score in design.chains.values())]
+            spare = _N_PLUS_ONE_LABELS[design.n_plus_one]
             rows.append((name, *figures, _format_ms(design.p99_s), spare, summarize_replicas(design)))
         return build_text_frame(("design", "USD/month", "failed requests", "p99", "N+1", "replicas"), rows)
 
@@ -176,8 +176,10 @@ class DesignSearch(Comparison):
         return {"changes": build_text_frame(("design", "changes"), rows)} if rows else {}
 
     def _describe_caveat(self) -> str:
-        search = self._search
-        return describe_blockers(search.scorer.prepare(self._featured.topology), search.scorer.weights)
+        scorer, today = self._search.scorer, self._search.today.topology
+        fork = describe_coming_fork(today, scorer.weights, scorer.last_day * _DAY_S, scorer.day)
+        blockers = describe_blockers(scorer.prepare(self._featured.topology), scorer.weights)
+        return ". ".join(filter(None, (fork, blockers)))
 
     @property
     def _answer(self) -> str:
@@ -210,7 +212,7 @@ class DesignSearch(Comparison):
         chain, group = max(ratios, key=ratios.__getitem__)
         new_s, old_s = changes[chain, group]
         if is_slower(new_s, old_s) or is_slower(old_s, new_s):
-            text += f"; {chain}'s p99 for {group} is {_format_ms(new_s)}, against {_format_ms(old_s)}"
+            text += f"; {self._compare_p99(design, chain, group)}"
         return text
 
     @property
@@ -228,6 +230,7 @@ class DesignSearch(Comparison):
         if design.changes:
             yield WarningNote(f"Changes ({self._format_price(design)}): {'; '.join(design.changes)}.")
         yield from self._iter_lost_levels()
+        yield from self._iter_slowed_groups()
         if unprotected := self._list_chains_losing_proxy():
             yield WarningNote(
                 f"Without its proxy, {format_name_list(unprotected)} can fail more requests in a failover or a spike. "
@@ -262,6 +265,18 @@ class DesignSearch(Comparison):
                     f"{capitalize(describe_finding(finding))}. The current design survives that."
                 )
 
+    def _iter_slowed_groups(self) -> Iterator[str]:
+        """Yield a warning for each chain that the featured design slows for a group of users."""
+        for chain, score in self._featured.chains.items():
+            if groups := score.list_slower_groups(self._search.today.chains[chain]):
+                yield WarningNote(
+                    f"It is slower than today: {self._compare_p99(self._featured, chain, groups[0])}."
+                )
+
+    def _compare_p99(self, design: ScoredDesign, chain: str, group: str) -> str:
+        new_s, old_s = (item.chains[chain].year.p99_by_group[group] for item in (design, self._search.today))
+        return f"{chain}'s p99 for {group} is {_format_ms(new_s)}, against {_format_ms(old_s)}"
+
     def _list_chains_losing_proxy(self) -> list[str]:
         today, featured = self._search.today.topology, self._featured.topology
         protected = [chain for chain in self._featured.chains if _has_proxy(today, chain)]
@@ -269,21 +284,25 @@ class DesignSearch(Comparison):
 
     def _iter_slower_bargain(self) -> Iterator[str]:
         """Yield a note on the cheapest design that lost to the recommended one only by its latency."""
-        search, today = self._search, self._search.today
-        if search.scorer.has_promise or search.limits.budget < math.inf:
+        search, today, featured = self._search, self._search.today, self._featured
+        if search.scorer.has_limits:
             return
         for design in search.frontier:
-            saving = self._featured.usd_per_month - design.usd_per_month
-            is_reliable = design.has_n_plus_one and design.failed_fraction <= today.failed_fraction * NO_WORSE
-            if saving < 1 or not (is_reliable and design.keeps_levels):
+            saving = featured.usd_per_month - design.usd_per_month
+            scores = design.chains.items()
+            is_less_reliable = any(
+                score.is_less_reliable_than(today.chains[chain]) for chain, score in scores
+            )
+            if saving < 1 or is_less_reliable or not design.may_have_n_plus_one:
                 continue
-            for group, old_s in today.p99_by_group.items():
-                if is_slower(new_s := design.p99_by_group[group], old_s):
-                    yield WarningNote(
-                        f"{design.name} costs {saving:,.0f} USD less, but its p99 for {group} is "
-                        f"{_format_ms(new_s)}, against {_format_ms(old_s)} today."
-                    )
-                    return
+            for chain, score in scores:
+                for group in score.list_slower_groups(today.chains[chain]):
+                    if group in score.list_slower_groups(featured.chains[chain]):
+                        slowdown = self._compare_p99(design, chain, group)
+                        yield WarningNote(
+                            f"{design.name} costs {saving:,.0f} USD less, but {slowdown} today."
+                        )
+                        return
 
     def _iter_site_notes(self) -> Iterator[str]:
         """Yield why a site got no replica, or cannot shorten the users' wait. It is a warning if true of all chains."""
@@ -343,12 +362,6 @@ class DesignSearch(Comparison):
         loads = [current.get_load(today.workload(chain)) for chain in search.scorer.weights]
         if unknown := describe_unknown_loads(loads):
             yield WarningNote(f"{unknown}. Until then, overload is left out.")
-        new_chains = [workload for workload in topology.workloads if workload.name not in today]
-        images = (image for workload in new_chains for image in (workload.image, workload.consensus_image))
-        if open_images := list(dict.fromkeys(filter(is_open_release, images))):
-            yield WarningNote(
-                f"No known release has every fork, so a bring-up needs a tag for {format_name_list(open_images)}."
-            )
         if assumed := [
             c.name for c in topology if c.gaps and (c.name not in today or c.gaps != today[c.name].gaps)
         ]:
@@ -364,7 +377,7 @@ class DesignSearch(Comparison):
         if len(sites) == 1:
             yield f"All designs use only {sites.pop()}. To compare other sites and offers, see docs/hosting.md."
         if search.recommended:
-            yield f"Chosen because {describe_rule(search.limits.budget, search.scorer.has_promise)}."
+            yield f"Chosen because {describe_rule(search.recommended, search.today, search.scorer)}."
         if names := format_name_list(search.unfinished):
             yield WarningNote(f"The search for {names} reached its limit, so a better design may exist.")
         yield (

@@ -15,32 +15,47 @@ from meshlab.capacity.explore.measures import DAYS_PER_MONTH
 from meshlab.model import InputError
 from meshlab.model.reference_date import today
 from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
+from meshlab.simulate.verdict.row import Status
 
 if TYPE_CHECKING:
     import pandas as pd
 
+_N_PLUS_ONE_CELLS = {Status.HOLDS: True, Status.UNKNOWN: None, Status.FAILS: False}
+
 
 def build_design_frame(designs: Sequence[ScoredDesign], current: ScoredDesign) -> pd.DataFrame:
-    """Return one row per design. If there are several groups of users, each has a column for its p99."""
-    groups = list(current.p99_by_group) if len(current.p99_by_group) > 1 else []
+    """Return one row per design. ``n_plus_one`` is missing where it is unknown."""
     rows = [
         (
             design.name,
             design.usd_per_month,
             design.failed_fraction,
             1000 * design.p99_s,
-            *(1000 * design.p99_by_group[group] for group in groups),
+            *_tabulate_group_p99s(design).values(),
             design.usd_per_month - current.usd_per_month,
-            design.has_n_plus_one,
+            _N_PLUS_ONE_CELLS[design.n_plus_one],
             "; ".join(design.changes),
         )
         for design in designs
     ]
-    by_group = (f"p99_{group.replace('-', '_').replace(' ', '_')}_ms" for group in groups)
+    by_group = _tabulate_group_p99s(current)
     numbers = ("usd_per_month", "failed_request_fraction", "p99_ms", *by_group, "extra_usd_per_month")
     return build_frame(
-        rows, {"design": str, **dict.fromkeys(numbers, float), "n_plus_one": bool, "changes": str}
+        rows, {"design": str, **dict.fromkeys(numbers, float), "n_plus_one": "boolean", "changes": str}
     )
+
+
+def _tabulate_group_p99s(design: ScoredDesign) -> dict[str, float]:
+    """Return the p99 of each of several groups of users by its column: of the slowest chain, and of each of several."""
+    if len(design.p99_by_group) == 1:
+        return {}
+    p99s = dict(design.p99_by_group)
+    if len(design.chains) > 1:
+        for chain, score in design.chains.items():
+            p99s |= {f"{chain}_{group}": p99_s for group, p99_s in score.year.p99_by_group.items()}
+    return {
+        f"p99_{name.replace('-', '_').replace(' ', '_')}_ms": 1000 * p99_s for name, p99_s in p99s.items()
+    }
 
 
 def summarize_replicas(design: ScoredDesign) -> str:

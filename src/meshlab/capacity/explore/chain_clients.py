@@ -17,7 +17,7 @@ from meshlab.model import InputError, Topology, Workload
 from meshlab.model.chains.files import require_deployable
 from meshlab.model.chains.replicas import list_replicas
 from meshlab.model.chains.settings import UnsupportedChainSettings
-from meshlab.model.image_names import OPEN_TAG
+from meshlab.model.image_names import OPEN_TAG, is_open_release
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.clients import list_deployable_clients
 from meshlab.model.profiles.deployment import ChainClient
@@ -36,10 +36,13 @@ def is_deployable(topology: Topology, workload: Workload) -> bool:
     return True
 
 
-def find_other_clients(topology: Topology, members: Sequence[Workload]) -> Workload | None:
+def find_other_clients(
+    topology: Topology, members: Sequence[Workload], *, allows_open_release: bool = False
+) -> Workload | None:
     """Return a new workload for a Service, with the deployable clients that differ most from its main workload's.
 
     It has no machines. Return None if the Service has such a workload, or if no other client can join it.
+    A client of which no release has every known fork cannot be deployed today, so it needs `allows_open_release`.
     """
     main = members[0]
     current = list_clients(main)
@@ -56,6 +59,9 @@ def find_other_clients(topology: Topology, members: Sequence[Workload]) -> Workl
             return None
         workload = _with_clients(topology, main, [c for c in clients if c.program not in current])
         if workload is None:
+            continue
+        new_images = {workload.image, workload.consensus_image} - {main.image, main.consensus_image}
+        if any(map(is_open_release, new_images)) and not allows_open_release:
             continue
         variant = topology.with_component(workload)
         if not is_deployable(variant, workload):

@@ -90,12 +90,20 @@ class ChainOptions:
         Each server for a further replica, with each workload that it can run, and the USD per month that it adds.
     """
 
-    def __init__(self, demand: ClusterDemand, chain: str, last_day: int, sampler: PriceSampler) -> None:
+    def __init__(
+        self,
+        demand: ClusterDemand,
+        chain: str,
+        last_day: int,
+        sampler: PriceSampler,
+        *,
+        allows_open_release: bool = False,
+    ) -> None:
         topology = demand.design
         service = topology.platform.get_service(topology.workload(chain))
         members = list_members(topology, service.main, demand.day)
         self._existing = tuple(member.name for member in members)
-        new_member = find_other_clients(topology, members)
+        new_member = find_other_clients(topology, members, allows_open_release=allows_open_release)
         self.members = {member.name: member for member in members}
         if new_member:
             self.members[new_member.name] = new_member
@@ -246,6 +254,12 @@ class ChainOptions:
         """Count the replicas that a layout adds and removes, and a change of the proxy."""
         old, new = Counter(self.today.replicas), Counter(layout.replicas)
         return (old - new).total() + (new - old).total() + (layout.proxy != self.today.proxy)
+
+    def keeps_data(self, layout: Layout) -> bool:
+        """Return whether one of today's replicas stays, and none changes its clients. `check` refuses either loss."""
+        old = {replica.machine.name: replica for replica in self.today.replicas}
+        staying = [r for r in layout.replicas if not r.is_bought and r.machine.name in old]
+        return bool(staying) and all(replica in self.today.replicas for replica in staying)
 
     def _describe_server(self, replica: NewReplica) -> str:
         machine = replica.machine

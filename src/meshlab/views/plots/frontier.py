@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, cast
 from meshlab.capacity.explore.chains.scores import ScoredDesign
 from meshlab.capacity.explore.chains.search import ChainSearch
 from meshlab.simulate.paths.hops import format_failed_share
+from meshlab.simulate.verdict.row import Status
 from meshlab.views import style
 from meshlab.views.plots.pareto_front import ask_for_prices
 
@@ -20,6 +21,11 @@ if TYPE_CHECKING:
 _DESIGN_COLOUR = "#4c7ba6"
 _RECOMMENDED_COLOUR = "#f0b95a"
 _GROUP_STYLES = (("o", _DESIGN_COLOUR), ("^", "#b5651d"), ("v", style.MESH_COLOUR), ("P", "#7d5ba6"))
+_N_PLUS_ONE_STYLES = {
+    Status.FAILS: ("no N+1 capacity", style.BACKGROUND_COLOUR),
+    Status.UNKNOWN: ("N+1 unknown", style.GRID_COLOUR),
+    Status.HOLDS: ("N+1 capacity", _DESIGN_COLOUR),
+}
 _MIN_LABEL_DISTANCE = 0.025
 """As a share of the range of the bills."""
 _MAX_DECADES_WITH_MINOR_LABELS = 2
@@ -63,8 +69,8 @@ def _plot_failed_requests(ax: Axes, search: ChainSearch) -> None:
                 zorder=3,
             )
 
-    mark([d for d in frontier if not d.has_n_plus_one], "no N+1 capacity", "o", style.BACKGROUND_COLOUR)
-    mark([d for d in frontier if d.has_n_plus_one], "N+1 capacity", "o", _DESIGN_COLOUR)
+    for status, (label, fill) in _N_PLUS_ONE_STYLES.items():
+        mark([design for design in frontier if design.n_plus_one is status], label, "o", fill)
     mark([search.today], "today", "s", style.MUTED_COLOUR, 55)
     if recommended := search.recommended:
         mark([recommended], f"recommended: {recommended.name}", "*", _RECOMMENDED_COLOUR, 260)

@@ -13,33 +13,37 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from meshlab.capacity.explore.chains.scores import NO_WORSE, ScoredDesign, Scorer, is_slower
+from meshlab.capacity.explore.chains.scores import NO_WORSE, ScoredDesign, Scorer, Shortfall
 from meshlab.simulate.availability.long_run import sample_chain_year
+from meshlab.simulate.verdict.row import Status
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
+
+type Draws = dict[str, NDArray[np.float64]]
 
 DRAWS = 600
 MATERIAL = 0.05
 """A design wins a draw unless the choice for that draw is cheaper, or fails fewer requests, by more than this share."""
 SETTLED = 0.95
 """A recommendation that wins this often needs no measurement."""
-_PRICE_TIE = 1.01
-"""Prices, and failed requests, that are within these factors count as equal."""
+_PRICE_TIE_USD = 1.0
 _MIN_EFFECT = 0.1
 """A smaller difference between two shares of wins could be sampling noise."""
 
 
 class Figures(NamedTuple):
-    """What the choice depends on. `failed` is the share of requests that fail, and a group is a group of users."""
+    """What the choice depends on. `failed` is the share of requests that fail.
+
+    `shortfall` is the sum of the chains' `Shortfall`. A design `is_worse` than today's if any chain is, for any group.
+    """
 
     usd: float
     failed: float
     p99_s: float
-    has_n_plus_one: bool
-    keeps_promise: bool
-    p99_by_group: Mapping[str, float]
-    keeps_levels: bool = True
+    keeps_promise: bool = True
+    shortfall: int = 0
+    is_worse: bool = False
 
 
 @dataclass(frozen=True)
@@ -58,72 +62,51 @@ class Certainty:
     wins_if_high: float | None = None
 
 
-def get_figures(design: ScoredDesign) -> Figures:
+def get_figures(design: ScoredDesign, today: ScoredDesign, scorer: Scorer) -> Figures:
+    pairs = {chain: (score, today.chains[chain]) for chain, score in design.chains.items()}
     return Figures(
         usd=design.usd_per_month,
         failed=design.failed_fraction,
         p99_s=design.p99_s,
-        has_n_plus_one=design.has_n_plus_one,
         keeps_promise=design.keeps_promise,
-        p99_by_group=design.p99_by_group,
-        keeps_levels=design.keeps_levels,
+        shortfall=sum(scorer.find_shortfall(chain, new, old) for chain, (new, old) in pairs.items()),
+        is_worse=any(
+            new.is_less_reliable_than(old) or new.list_slower_groups(old) for new, old in pairs.values()
+        ),
     )
 
 
-def describe_rule(budget: float, has_promise: bool) -> str:
-    """Return the rule of `choose`, as what is true of the chosen design."""
-    if has_promise:
-        return "it is the cheapest that keeps the promise and makes no other chain worse"
-    if budget < math.inf:
-        return "it fails the fewest requests within the budget"
-    return "it is the cheapest on the frontier that has N+1 capacity and is no worse than the current design"
+def describe_rule(design: ScoredDesign, today: ScoredDesign, scorer: Scorer) -> str:
+    """Return why `choose` chose a design. It claims only what is true of that design."""
+    misses_requirement = get_figures(design, today, scorer).shortfall
+    if scorer.has_promise:
+        rule = "it is the cheapest that keeps the promise"
+        return rule if misses_requirement else f"{rule} and makes no other chain worse"
+    if scorer.has_limits:
+        rule = "it fails the fewest requests within the budget"
+        return rule if misses_requirement else f"{rule}, of those in which no chain survives less than today"
+    if misses_requirement:
+        return "it comes closest to N+1 capacity for every chain without making one worse"
+    spare = "has N+1 capacity" if design.n_plus_one is Status.HOLDS else "may have N+1 capacity"
+    return f"it is the cheapest that {spare}, keeps each chain's data, and makes no chain worse for any users"
 
 
-def choose(designs: Sequence[Figures], today: Figures, budget: float, has_promise: bool) -> int | None:
+def choose(designs: Sequence[Figures], budget: float, has_promise: bool) -> int | None:
     """Return the index of the design that `describe_rule` describes; None if none keeps the budget and the promise.
 
-    Without either, and without a design that has N+1 capacity, it is the one that fails the fewest requests.
-    Of designs that fail equally many, one that slows no group of users wins.
+    Of designs that fail equally many requests, one that is no worse than today's wins.
     """
     allowed = [design for design in designs if design.keeps_promise and design.usd <= budget]
-    allowed = [design for design in allowed if not any(_beats(other, design) for other in allowed)]
     if not allowed:
         return None
-    if has_promise:
-        sufficient = allowed
-    elif budget == math.inf:
-        sufficient = _select_no_worse(allowed, today)
-    else:
-        sufficient = []  # the whole budget may be spent
-    if sufficient:
-        lowest_usd = min(design.usd for design in sufficient)
-        allowed = [design for design in sufficient if design.usd <= lowest_usd * _PRICE_TIE]
+    least = min(design.shortfall for design in allowed)
+    allowed = [design for design in allowed if design.shortfall == least]
+    if has_promise or budget == math.inf:  # Otherwise, the whole budget may be spent.
+        lowest_usd = min(design.usd for design in allowed)
+        allowed = [design for design in allowed if design.usd <= lowest_usd + _PRICE_TIE_USD]
     fewest = min(design.failed for design in allowed)
     best = (design for design in allowed if design.failed <= fewest * NO_WORSE)
-    return designs.index(min(best, key=lambda d: (_slows_a_group(d, today), d.p99_s, d.usd)))
-
-
-def _select_no_worse(designs: Sequence[Figures], today: Figures) -> list[Figures]:
-    """Return the designs with N+1 capacity that are as reliable and as fast as today's, if possible for each group."""
-    no_worse = []
-    for design in designs:
-        is_as_reliable = design.keeps_levels and design.failed <= today.failed * NO_WORSE
-        is_as_fast = not is_slower(design.p99_s, today.p99_s)
-        if design.has_n_plus_one and is_as_reliable and is_as_fast:
-            no_worse.append(design)
-    return [design for design in no_worse if not _slows_a_group(design, today)] or no_worse
-
-
-def _slows_a_group(design: Figures, today: Figures) -> bool:
-    groups = design.p99_by_group.items()
-    return any(is_slower(p99_s, today.p99_by_group[group]) for group, p99_s in groups)
-
-
-def _beats(design: Figures, other: Figures) -> bool:
-    values, other_values = (
-        (item.usd, item.failed, item.p99_s, not item.keeps_levels) for item in (design, other)
-    )
-    return values != other_values and all(a <= b for a, b in zip(values, other_values, strict=True))
+    return designs.index(min(best, key=lambda design: (design.is_worse, design.p99_s, round(design.usd))))
 
 
 def assess_certainty(
@@ -131,17 +114,20 @@ def assess_certainty(
     rivals: Sequence[ScoredDesign],
     today: ScoredDesign,
     scorer: Scorer,
-    budget: float,
     seed: int,
 ) -> Certainty:
     """Choose again for each draw of the failure rates. All designs get the same draws."""
-    inputs: dict[str, NDArray[np.float64]] = {}
+    inputs: Draws = {}
     designs = (recommended, *rivals)
-    today_draws, *draws = (_draw_figures(design, scorer, seed, inputs) for design in (today, *designs))
+    today_failed = _draw_failed_shares(today, scorer, seed, inputs)
+    draws = []
+    for design in designs:
+        failed = _draw_failed_shares(design, scorer, seed, inputs)
+        draws.append(_list_figures(design, get_figures(design, today, scorer), failed, today_failed, scorer))
     wins = np.zeros(DRAWS, bool)
     defeats = dict.fromkeys((rival.name for rival in rivals), 0)
     for draw, figures in enumerate(zip(*draws, strict=True)):
-        winner = choose(figures, today_draws[draw], budget, scorer.has_promise)
+        winner = choose(figures, scorer.budget, scorer.has_promise)
         wins[draw] = winner is not None and _is_as_good(figures[0], figures[winner])
         if winner and not wins[draw]:  # index 0 is the recommended design itself
             defeats[designs[winner].name] += 1
@@ -156,21 +142,33 @@ def assess_certainty(
     return Certainty(share, len(rivals), runner_up, measurement, wins_if_low, wins_if_high)
 
 
-def _draw_figures(
-    design: ScoredDesign, scorer: Scorer, seed: int, inputs: dict[str, NDArray[np.float64]]
-) -> list[Figures]:
-    """Return a design's figures in each draw, and add the draws of its inputs to `inputs`."""
+def _draw_failed_shares(design: ScoredDesign, scorer: Scorer, seed: int, inputs: Draws) -> Draws:
+    """Return each chain's failed share in each draw, and add the draws of its inputs to `inputs`."""
     topology = scorer.prepare(design.topology)
-    failed, keeps_promise = np.zeros(DRAWS), np.ones(DRAWS, bool)
+    shares = {}
     for chain, score in design.chains.items():
         draws = sample_chain_year(topology, chain, score.year, DRAWS, seed)
         inputs |= draws.inputs
-        failed += scorer.weights[chain] * draws.failed_fractions
-        keeps_promise &= draws.failed_fractions <= scorer.get_max_failed(chain)
+        shares[chain] = draws.failed_fractions
+    return shares
+
+
+def _list_figures(
+    design: ScoredDesign, usual: Figures, shares: Draws, today_shares: Draws, scorer: Scorer
+) -> list[Figures]:
+    """Return a design's figures in each draw of its chains' failed shares."""
+    failed, keeps_promise = np.zeros(DRAWS), np.ones(DRAWS, bool)
+    shortfall = np.full(DRAWS, usual.shortfall)
+    for chain, score in design.chains.items():
+        failed += scorer.weights[chain] * shares[chain]
+        keeps_promise &= shares[chain] <= scorer.get_max_failed(chain)
         keeps_promise &= scorer.is_fast_enough(chain, score.year)
-    usual = get_figures(design)
-    pairs = zip(failed.tolist(), keeps_promise.tolist(), strict=True)
-    return [usual._replace(failed=share, keeps_promise=is_kept) for share, is_kept in pairs]
+        if not scorer.has_limits:
+            shortfall[shares[chain] > today_shares[chain] * NO_WORSE] += Shortfall.WORSE
+    rows = zip(failed.tolist(), keeps_promise.tolist(), shortfall.tolist(), strict=True)
+    return [
+        usual._replace(failed=share, keeps_promise=kept, shortfall=missed) for share, kept, missed in rows
+    ]
 
 
 def _is_as_good(design: Figures, winner: Figures) -> bool:

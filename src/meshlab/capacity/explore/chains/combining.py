@@ -1,7 +1,7 @@
 """Combine the best layouts of each chain into the designs that are worth checking as a whole cluster.
 
-Failed requests and prices add up over the chains, and the p99 is the highest. So a design on the frontier consists of
-layouts on their chains' fronts, and the chains can be added one at a time, keeping only the front of the sums.
+Failed requests, prices and each group's latency add up over the chains, and the p99 is the highest. So a design on the
+frontier consists of layouts on their chains' fronts. The chains are added one at a time, keeping only the sums' front.
 
 A layout says on which servers one chain's replicas run, and a trial is a layout with its score. A front is a Pareto
 front. Of points that are equal within a tolerance, `select_front` keeps the first, so they are sorted by their changes.
@@ -10,14 +10,14 @@ front. Of points that are equal within a tolerance, `select_front` keeps the fir
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.chain_layouts import ChainOptions, Layout
 from meshlab.capacity.explore.chain_placement import add_server
 from meshlab.capacity.explore.chains.fronts import Point, Tolerance, select_front
 from meshlab.capacity.explore.chains.local_search import ChainTrials, Trial, estimate_bill, without_chains
-from meshlab.capacity.explore.chains.scores import Scorer
+from meshlab.capacity.explore.chains.scores import Scorer, rate_groups
 from meshlab.model import Machine, Topology
 
 _STAGE_TOLERANCE = 0.01
@@ -33,12 +33,14 @@ class Combination:
     own_usd: float = 0.0
     failed: float = 0.0
     p99_s: float = 0.0
-    has_n_plus_one: bool = True
+    p99s_by_chain: tuple[Mapping[str, float], ...] = ()
+    may_have_n_plus_one: bool = True
+    is_eligible: bool = True
     keeps_levels: bool = True
     sites: frozenset[str] = frozenset()
     change_count: int = 0
 
-    def add(self, trial: Trial, weight: float) -> Combination:
+    def add(self, trial: Trial, weight: float, is_eligible: bool = True) -> Combination:
         """Return the combination with a further chain, which has the share `weight` of all requests."""
         year = trial.score.year
         return Combination(
@@ -46,7 +48,9 @@ class Combination:
             own_usd=self.own_usd + trial.usd,
             failed=self.failed + weight * year.failed_fraction,
             p99_s=max(self.p99_s, year.p99_s),
-            has_n_plus_one=self.has_n_plus_one and trial.score.has_n_plus_one,
+            p99s_by_chain=(*self.p99s_by_chain, year.p99_by_group),
+            may_have_n_plus_one=self.may_have_n_plus_one and trial.score.may_have_n_plus_one,
+            is_eligible=self.is_eligible and is_eligible,
             keeps_levels=self.keeps_levels and trial.score.keeps_level,
             sites=self.sites | trial.layout.sites,
             change_count=self.change_count + trial.change_count,
@@ -58,7 +62,8 @@ class Combination:
     @property
     def values(self) -> tuple[float, ...]:
         """The objectives other than the price. Lower is better."""
-        return self.failed, self.p99_s, not self.has_n_plus_one, not self.keeps_levels
+        flaws = (not self.is_eligible, not self.may_have_n_plus_one, not self.keeps_levels)
+        return self.failed, self.p99_s, *rate_groups(self.p99s_by_chain), *flaws
 
 
 def estimate_site_costs(
@@ -97,9 +102,12 @@ def combine(
     lowest_p99_s = max(best_p99s)
     tolerance = Tolerance(usd_tolerance / len(fronts), _STAGE_TOLERANCE / len(fronts))
     combinations = [Combination(p99_s=lowest_p99_s)]
-    for front in fronts:
-        weight = scorer.weights[front[0].layout.chain]
-        sums = [combination.add(trial, weight) for combination in combinations for trial in front]
+    for result, front in zip(results, fronts, strict=True):
+        weight = scorer.weights[result.options.today.chain]
+        trials = [(trial, trial.layout in result.eligible) for trial in front]
+        sums = [
+            item.add(trial, weight, is_eligible) for item in combinations for trial, is_eligible in trials
+        ]
         sums.sort(key=lambda combination: combination.change_count)
         points = [Point(item.own_usd, item.values, item.sites) for item in sums]
         combinations = [sums[index] for index in select_front(points, tolerance, site_costs)]
@@ -107,3 +115,22 @@ def combine(
     points = [Point(item.get_usd(site_costs), item.values) for item in combinations]
     unbeaten = [combinations[index] for index in select_front(points, tolerance)]
     return sorted(unbeaten, key=lambda combination: combination.get_usd(site_costs))
+
+
+def combine_cheapest(
+    results: Sequence[ChainTrials], site_costs: Mapping[str, float], usd_tolerance: float
+) -> list[Combination]:
+    """Return the cheapest combinations of eligible layouts, one for each set of sites that may pay, cheapest first.
+
+    No front is taken before, so no other design can displace them. A chain changes only to save `usd_tolerance`.
+    """
+    combinations = [Combination()]
+    for result in results:
+        trials = sorted(
+            result.eligible.values(), key=lambda t: (t.change_count, t.score.year.failed_fraction)
+        )
+        trials = [replace(t, usd=t.usd + usd_tolerance) if t.change_count else t for t in trials]
+        sums = [combination.add(trial, weight=0.0) for combination in combinations for trial in trials]
+        points = [Point(round(item.own_usd), (), item.sites) for item in sums]
+        combinations = [sums[index] for index in select_front(points, Tolerance(), site_costs)]
+    return sorted(combinations, key=lambda combination: combination.get_usd(site_costs))

@@ -103,7 +103,7 @@ def _find_better(search: ChainSearch, design: ScoredDesign) -> str | None:
 
 
 def _recommend(search: ChainSearch, designs: dict[str, EvaluatedDesign]) -> Recommendation:
-    why = describe_rule(search.limits.budget, search.scorer.has_promise)
+    why = describe_rule(search.recommended or find_closest(search), search.today, search.scorer)
     rule = f"designs are judged by failed requests, p99 and the bill; {why}"
     if search.recommended is None:
         closest = designs[find_closest(search).name]

@@ -24,7 +24,7 @@ from meshlab.capacity.explore.chain_fix import ChainPlanner
 from meshlab.capacity.explore.chain_layouts import ChainOptions, Layout, complete
 from meshlab.capacity.explore.chain_placement import without_vacated_workers
 from meshlab.capacity.explore.chains.fronts import Point, Tolerance, select_front
-from meshlab.capacity.explore.chains.scores import ChainScore, Scorer
+from meshlab.capacity.explore.chains.scores import NO_WORSE, ChainScore, Scorer, Shortfall
 from meshlab.capacity.explore.worker_change import NewReplica
 from meshlab.capacity.forecast.checks import ClusterDemand
 from meshlab.capacity.forecast.fits import fits
@@ -47,16 +47,13 @@ _MAX_BETTER_SITES = 4
 
 @dataclass(frozen=True)
 class Trial:
-    """A layout with its score. `usd` is the bill without the other chains, and without the sites' fixed costs.
-
-    One that `is_sacrificed` to a promise (see `Scorer`) can lead to other layouts, but is part of no design.
-    """
+    """A layout with its score. `usd` is the bill without the other chains, and without the sites' fixed costs."""
 
     layout: Layout
     usd: float
     score: ChainScore
     change_count: int
-    is_sacrificed: bool
+    shortfall: Shortfall
 
 
 @dataclass(frozen=True)
@@ -64,12 +61,14 @@ class ChainTrials:
     """The layouts that were tried, starting with today's. `steps` are those one step from it.
 
     Unless it `is_complete`, the search reached its limit before it had tried each step from the `front`.
+    Only the `eligible` ones may be recommended, unless the budget allows none of them.
     """
 
     options: ChainOptions
     trials: tuple[Trial, ...]
     front: tuple[Trial, ...]
     steps: tuple[Trial, ...]
+    eligible: Mapping[Layout, Trial]
     is_complete: bool
 
 
@@ -141,14 +140,29 @@ class LocalSearch:
             distinct = self._select_front(sorted(front, key=lambda trial: trial.usd), _EXPANSION_TOLERANCE)
             pending = [trial for trial in distinct if trial.layout not in expanded]
             if not pending or len(self._trials) >= limit:
-                front = [trial for trial in front if not trial.is_sacrificed]
-                return ChainTrials(options, trials, tuple(front), tuple(steps), is_complete=not pending)
+                if self._scorer.has_promise:  # The others served only to reach further layouts.
+                    front = [trial for trial in front if not trial.shortfall]
+                eligible = {trial.layout: trial for trial in self._select_eligible(trials)}
+                return ChainTrials(
+                    options, trials, tuple(front), tuple(steps), eligible, is_complete=not pending
+                )
             if progress:
                 progress(len(self._trials), limit, f"{len(self._trials)} layouts of {self._chain}")
             layout = min(pending, key=_get_priority).layout
             expanded.add(layout)
             for step in options.list_steps(layout, servers):
                 self._try(step)
+
+    def _select_eligible(self, trials: Sequence[Trial]) -> list[Trial]:
+        """Return the trials that come closest to the requirements. Without N+1, those are the most reliable."""
+        least = min(trial.shortfall for trial in trials)
+        closest = [trial for trial in trials if trial.shortfall is least]
+        if least is not Shortfall.NO_N_PLUS_ONE:
+            return [trial for trial in closest if self._scorer.keeps_promise(self._chain, trial.score.year)]
+        fewest = min(trial.score.year.failed_fraction for trial in closest)
+        best = [trial for trial in closest if trial.score.year.failed_fraction <= fewest * NO_WORSE]
+        # If no change helps, the chain is not made cheaper either: it may fail nearly every request.
+        return [trial for trial in best if trial.layout == self._options.today] or best
 
     def _try(self, layout: Layout) -> Trial | None:
         """Return a layout's trial; None if its replicas do not fit, or its failed requests are unknown."""
@@ -169,8 +183,10 @@ class LocalSearch:
         site_usd = sum(self._site_costs.get(site, 0.0) for site in layout.sites)
         usd = estimate_bill(design, self._sampler) - site_usd
         today = self._trials.get(self._options.today.kind)
-        is_sacrificed = today is not None and self._scorer.is_sacrificed(self._chain, score, today.score)
-        return Trial(layout, usd, score, self._options.count_changes(layout), is_sacrificed)
+        shortfall = self._scorer.find_shortfall(self._chain, score, today.score if today else score)
+        if not (self._scorer.has_limits or self._options.keeps_data(layout)):
+            shortfall = Shortfall.WORSE
+        return Trial(layout, usd, score, self._options.count_changes(layout), shortfall)
 
     def _select_front(self, trials: Sequence[Trial], share: float) -> list[Trial]:
         points = [self._to_point(trial) for trial in trials]
@@ -180,14 +196,11 @@ class LocalSearch:
     def _to_point(self, trial: Trial) -> Point:
         year = trial.score.year
         keeps_promise = self._scorer.keeps_promise(self._chain, year)
-        flaws = (
-            not trial.score.has_n_plus_one,
-            not trial.score.keeps_level,
-            not keeps_promise,
-            trial.is_sacrificed,
-        )
+        flaws = (not trial.score.may_have_n_plus_one, not trial.score.keeps_level, not keeps_promise)
         return Point(
-            trial.usd, (year.failed_fraction, *year.p99_by_group.values(), *flaws), trial.layout.sites
+            trial.usd,
+            (year.failed_fraction, *year.p99_by_group.values(), *flaws, trial.shortfall),
+            trial.layout.sites,
         )
 
     def _screen_servers(self) -> list[NewReplica]:
@@ -205,7 +218,8 @@ class LocalSearch:
         points = {}
         for server in servers:
             if server.is_bought and (trial := self._evaluate(replace(today, replicas=(server,) * count))):
-                points[server] = self._to_point(trial)
+                # Alone, a server is not compared with today's whole layout.
+                points[server] = self._to_point(replace(trial, shortfall=Shortfall.NONE))
         kept: list[NewReplica] = []
         for server in sorted(points, key=lambda server: points[server].usd):
             peers = (other for other in kept if other.workload == server.workload)

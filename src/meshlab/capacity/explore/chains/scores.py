@@ -6,9 +6,10 @@ The promise is what the user requires: a share of requests that succeed, and a h
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date
+from enum import IntEnum
 from functools import cached_property
 
 from meshlab.capacity.cost.bill import compute_monthly_total
@@ -17,7 +18,7 @@ from meshlab.capacity.explore.limits import Limits
 from meshlab.model import Topology
 from meshlab.model.resolved_design import ResolvedDesign, resolve
 from meshlab.simulate.availability.long_run import YearlyRequests, estimate_chain_year
-from meshlab.simulate.verdict.finding import Finding
+from meshlab.simulate.verdict.finding import Finding, combine_statuses
 from meshlab.simulate.verdict.losses import Level
 from meshlab.simulate.verdict.row import Problem, Status
 from meshlab.simulate.verdict.table import get_loss_table
@@ -25,11 +26,31 @@ from meshlab.simulate.verdict.table import get_loss_table
 NO_WORSE = 1.02
 """A design that fails up to this multiple of another's requests is no worse."""
 _SAME_P99 = 1.1
+_GROUP_P99_EXPONENT = 0.1
+"""With this power, a group's p99 must be a fifth lower to count as much as 2 % fewer failed requests."""
 
 
 def is_slower(p99_s: float, other_s: float) -> bool:
     """Return whether a p99 exceeds another by enough to count against a design."""
     return p99_s > other_s * _SAME_P99
+
+
+def rate_groups(p99s_by_chain: Iterable[Mapping[str, float]]) -> tuple[float, ...]:
+    """Return an objective for each group of users. It adds the chains' p99s, so that the slowest hides no other."""
+    sums: dict[str, float] = {}
+    for p99_by_group in p99s_by_chain:
+        for group, p99_s in p99_by_group.items():
+            sums[group] = sums.get(group, 0.0) + p99_s
+    return tuple(total**_GROUP_P99_EXPONENT for total in sums.values())
+
+
+class Shortfall(IntEnum):
+    """How a chain misses what a recommendation requires of it, from the least to the most serious."""
+
+    NONE = 0
+    SLOWER = 1
+    NO_N_PLUS_ONE = 2
+    WORSE = 3
 
 
 @dataclass(frozen=True)
@@ -40,17 +61,32 @@ class ChainScore:
     ----------
     n_plus_one
         The finding for the higher of today's demand and that at the horizon, at median growth.
+    may_have_n_plus_one
+        Whether that finding holds, or is unknown only because the load is.
     keeps_level
         Whether it survives every level of loss that it survives in the current design.
     """
 
     year: YearlyRequests
     n_plus_one: Status
-    has_n_plus_one: bool
+    may_have_n_plus_one: bool
     keeps_level: bool
+    replica_count: int
 
     def survives_less_than(self, today: ChainScore) -> bool:
-        return not self.keeps_level or (today.has_n_plus_one and not self.has_n_plus_one)
+        """With an unknown load, nothing shows that fewer replicas are enough, so that counts as surviving less."""
+        if self.n_plus_one is Status.UNKNOWN and self.replica_count < today.replica_count:
+            return True
+        return not self.keeps_level or (today.may_have_n_plus_one and not self.may_have_n_plus_one)
+
+    def is_less_reliable_than(self, today: ChainScore) -> bool:
+        fails_more = self.year.failed_fraction > today.year.failed_fraction * NO_WORSE
+        return fails_more or self.survives_less_than(today)
+
+    def list_slower_groups(self, other: ChainScore) -> list[str]:
+        """Return the groups of users that wait noticeably longer than with another score of this chain."""
+        groups = self.year.p99_by_group.items()
+        return [group for group, p99_s in groups if is_slower(p99_s, other.year.p99_by_group[group])]
 
 
 def _passes(finding: Finding) -> bool:
@@ -88,8 +124,12 @@ class ScoredDesign:
         return max(score.year.p99_s for score in self.chains.values())
 
     @property
-    def has_n_plus_one(self) -> bool:
-        return all(score.has_n_plus_one for score in self.chains.values())
+    def n_plus_one(self) -> Status:
+        return combine_statuses(score.n_plus_one for score in self.chains.values())
+
+    @property
+    def may_have_n_plus_one(self) -> bool:
+        return all(score.may_have_n_plus_one for score in self.chains.values())
 
     @property
     def keeps_levels(self) -> bool:
@@ -110,6 +150,8 @@ class Scorer:
         The share of a chain's requests that is promised to succeed.
     max_p99_s
         The promised p99, by chain or by group of users.
+    budget
+        The highest bill in USD per month; infinite without a budget.
     """
 
     weights: Mapping[str, float]
@@ -118,10 +160,16 @@ class Scorer:
     levels: Mapping[str, Level]
     min_success: Mapping[str, float]
     max_p99_s: Mapping[str, float]
+    budget: float
 
     @property
     def has_promise(self) -> bool:
         return bool(self.min_success or self.max_p99_s)
+
+    @property
+    def has_limits(self) -> bool:
+        """Whether the user states a promise or a budget. Otherwise, the current design sets the requirements."""
+        return self.has_promise or self.budget < math.inf
 
     def prepare(self, topology: Topology) -> Topology:
         """Return what runs on the day. A client that lacks a fork counts as upgraded, or no design would help."""
@@ -138,10 +186,16 @@ class Scorer:
         # Less load never makes a verdict worse. In a tie today wins, whose rows the year needs anyway.
         busiest = max(design, design.look_ahead(self.last_day), key=get_demand)
         finding = get_loss_table(busiest).judge(chain)
-        has_n_plus_one, level = _passes(finding), self.levels[chain]
-        is_level_covered = level is Level.NONE or (has_n_plus_one and level <= finding.level)
+        may_have_n_plus_one, level = _passes(finding), self.levels[chain]
+        is_level_covered = level is Level.NONE or (may_have_n_plus_one and level <= finding.level)
         keeps_level = is_level_covered or _passes(get_loss_table(design).judge(chain, level))
-        return ChainScore(estimate_chain_year(topology, chain), finding.status, has_n_plus_one, keeps_level)
+        return ChainScore(
+            year=estimate_chain_year(topology, chain),
+            n_plus_one=finding.status,
+            may_have_n_plus_one=may_have_n_plus_one,
+            keeps_level=keeps_level,
+            replica_count=topology.platform.get_service(chain).replica_count,
+        )
 
     def score(
         self, name: str, topology: Topology, changes: Sequence[str], sampler: PriceSampler
@@ -167,18 +221,28 @@ class Scorer:
         """Return whether a chain keeps each promise that concerns it."""
         return year.failed_fraction <= self.get_max_failed(chain) and self.is_fast_enough(chain, year)
 
-    def is_sacrificed(self, chain: str, score: ChainScore, today: ChainScore) -> bool:
-        """Return whether there is a promise, and a chain is worse than today in a way that the promise leaves open."""
-        if not self.has_promise or chain in self.min_success:
+    def find_shortfall(self, chain: str, score: ChainScore, today: ChainScore) -> Shortfall:
+        """Return how a chain misses the requirements that the user does not state. Other chains never excuse it."""
+        if self.has_promise:
+            return Shortfall.WORSE if self._is_sacrificed(chain, score, today) else Shortfall.NONE
+        if self.has_limits:
+            return Shortfall.WORSE if score.survives_less_than(today) else Shortfall.NONE
+        if score.is_less_reliable_than(today):
+            return Shortfall.WORSE
+        slows_a_group = bool(score.list_slower_groups(today))
+        if score.may_have_n_plus_one:
+            return Shortfall.SLOWER if slows_a_group else Shortfall.NONE
+        return Shortfall.WORSE if slows_a_group else Shortfall.NO_N_PLUS_ONE
+
+    def _is_sacrificed(self, chain: str, score: ChainScore, today: ChainScore) -> bool:
+        """Return whether a chain is worse than today in a way that the promise leaves open."""
+        if chain in self.min_success:
             return False
-        if score.year.failed_fraction > today.year.failed_fraction * NO_WORSE:
-            return True
-        if score.survives_less_than(today):
+        if score.is_less_reliable_than(today):
             return True
         if chain in self.max_p99_s:
             return False
-        groups = score.year.p99_by_group.keys() - self.max_p99_s.keys()
-        return any(is_slower(score.year.p99_by_group[g], today.year.p99_by_group[g]) for g in groups)
+        return any(group not in self.max_p99_s for group in score.list_slower_groups(today))
 
     def get_max_failed(self, chain: str) -> float:
         return 1 - self.min_success.get(chain, 0.0)
@@ -209,4 +273,12 @@ def build_scorer(
     weights = {chain: (rate or assumed) / total for chain, rate in rates.items()}
     success_by_chain = {mains[name]: share for name, share in min_success if name in mains}
     p99_by_name = {mains.get(name, name): seconds for name, seconds in max_p99_s}
-    return Scorer(weights, day, last_day, levels, success_by_chain, p99_by_name)
+    return Scorer(
+        weights,
+        day,
+        last_day,
+        levels,
+        min_success=success_by_chain,
+        max_p99_s=p99_by_name,
+        budget=limits.budget,
+    )

@@ -5,7 +5,7 @@ then built as whole clusters and judged again, so every figure in the result is 
 
 A layout says on which servers one chain's replicas run, and a trial is a layout with its score. A step is one change of
 a layout. The promise is the availability and latency that the user requires. The frontier is the Pareto front over
-price, failed requests and p99.
+price, failed requests, p99 and each group's latency. A design is eligible if each of its layouts is.
 """
 
 from __future__ import annotations
@@ -21,7 +21,12 @@ from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.chain_layouts import ChainOptions, Layout, complete, list_variable_chains
 from meshlab.capacity.explore.chain_servers import ServerCatalogue, list_errors
 from meshlab.capacity.explore.chains.choice import MATERIAL, Certainty, assess_certainty, choose, get_figures
-from meshlab.capacity.explore.chains.combining import Combination, combine, estimate_site_costs
+from meshlab.capacity.explore.chains.combining import (
+    Combination,
+    combine,
+    combine_cheapest,
+    estimate_site_costs,
+)
 from meshlab.capacity.explore.chains.fronts import Point, Tolerance, select_front
 from meshlab.capacity.explore.chains.local_search import (
     ESTIMATE_SAMPLES,
@@ -31,7 +36,7 @@ from meshlab.capacity.explore.chains.local_search import (
     list_known_shortages,
     list_shortages,
 )
-from meshlab.capacity.explore.chains.scores import ScoredDesign, Scorer, build_scorer, is_slower
+from meshlab.capacity.explore.chains.scores import ScoredDesign, Scorer, build_scorer, is_slower, rate_groups
 from meshlab.capacity.explore.designs import CURRENT_DESIGN_NAME
 from meshlab.capacity.explore.limits import Limits
 from meshlab.capacity.explore.measures import DAYS_PER_MONTH
@@ -50,6 +55,7 @@ _NEGLIGIBLE_SHARE = 0.002
 _FRONTIER_TOLERANCE = 0.02
 _MAX_FINALISTS = 60
 _FINALISTS_AT_BUDGET = 4
+_CHEAPEST_FINALISTS = 4
 _MAX_STEPS = 5
 _MAX_RIVALS = 6
 """Of each kind: the nearest designs of the frontier, and those that differ in one chain."""
@@ -72,6 +78,7 @@ class ChainSearch:
     ----------
     frontier
         The designs that no other beats, cheapest first. If some keep the promise, it has only those.
+        One that is not eligible beats none that is, and the recommended one is always among them.
     steps
         The best changes of one step, the best first.
     rivals
@@ -233,7 +240,7 @@ class _Search:
         return [*done, *results]
 
     def run(self) -> ChainSearch:
-        today, scorer, budget = self._today, self._scorer, self._limits.budget
+        today, scorer = self._today, self._scorer
         base, site_costs = self._build.base, self._site_costs
         searches = [
             LocalSearch(base, o, scorer, site_costs, self._usd_tolerance)
@@ -243,17 +250,21 @@ class _Search:
         results = self._map(run, searches, "layouts of {}")
         self._progress.begin("the frontier")
         finalists, tolerance = self._select_finalists(results)
-        frontier = self._select_frontier(self._build_all(finalists))
-        choice = choose(
-            list(map(get_figures, frontier.values())), get_figures(today), budget, scorer.has_promise
-        )
+        designs = self._build_all(finalists)
+        cheapest = combine_cheapest(results, site_costs, self._usd_tolerance)[:_CHEAPEST_FINALISTS]
+        candidates = self._build_all([finalists[0], *(item.layouts for item in cheapest)])
+        designs |= candidates
+        candidates |= self._select_frontier(designs, results, None)
+        layouts = self._choose(candidates, results)
+        front = self._select_frontier(designs, results, layouts)
+        frontier = {key: _with_name(designs[key], f"design-{n}") for n, key in enumerate(front, 1)}
         self._progress.begin("the next step")
         steps = self._find_steps(results)
         self._progress.begin("uncertain inputs")
         recommended, certainty, rivals = None, None, []
-        if choice is not None:
-            layouts, recommended = list(frontier.items())[choice]
-            others = (design for design in frontier.values() if design is not recommended)
+        if layouts is not None:
+            recommended = frontier[layouts]
+            others = (d for key, d in frontier.items() if key != layouts and _is_eligible(key, results))
             nearest = sorted(others, key=lambda design: abs(design.usd_per_month - recommended.usd_per_month))
             rivals = self._find_rivals(results, layouts, recommended, frontier)
             certainty = assess_certainty(
@@ -261,7 +272,6 @@ class _Search:
                 rivals=[*nearest[:_MAX_RIVALS], *rivals],
                 today=today,
                 scorer=scorer,
-                budget=budget,
                 seed=self._seed,
             )
         self._progress.end()
@@ -285,6 +295,17 @@ class _Search:
             unusable_sites={chain: sites for chain, sites in unusable.items() if sites},
         )
 
+    def _choose(
+        self, designs: dict[tuple[Layout, ...], ScoredDesign], results: Sequence[ChainTrials]
+    ) -> tuple[Layout, ...] | None:
+        """Return the layouts to recommend. They are eligible, unless no such design is within the limits."""
+        scorer = self._scorer
+        for keys in ([key for key in designs if _is_eligible(key, results)], list(designs)):
+            figures = [get_figures(designs[key], self._today, scorer) for key in keys]
+            if (choice := choose(figures, scorer.budget, scorer.has_promise)) is not None:
+                return keys[choice]
+        return None
+
     def _build_all(self, candidates: Iterable[tuple[Layout, ...]]) -> dict[tuple[Layout, ...], ScoredDesign]:
         """Return the designs that are sound, by their layouts."""
         wanted = list(dict.fromkeys(candidates))
@@ -296,7 +317,10 @@ class _Search:
         return {layouts: design for layouts in wanted if (design := self._built[layouts])}
 
     def _select_finalists(self, results: Sequence[ChainTrials]) -> tuple[list[tuple[Layout, ...]], float]:
-        """Return the combinations to build, and the tolerance that keeps them few. Those near the budget all stay."""
+        """Return the combinations to build, today's first, and the tolerance that keeps them few.
+
+        Whatever the tolerance, those near the budget stay, and so does the fastest for each group of users.
+        """
         site_costs = self._site_costs
         combinations = combine(results, self._scorer, site_costs, self._usd_tolerance)
         points = [Point(item.get_usd(site_costs), item.values) for item in combinations]
@@ -309,16 +333,26 @@ class _Search:
         finalists = [current, *(combinations[index] for index in kept)]
         unchanged = self._build_all([current.layouts]).get(current.layouts, self._today)
         spare_usd = self._limits.budget - unchanged.usd_per_month + self._usd_tolerance
+        current_usd = current.get_usd(site_costs)
+        affordable = [c for c in combinations if c.get_usd(site_costs) - current_usd <= spare_usd]
         if spare_usd < math.inf:
-            current_usd = current.get_usd(site_costs)
-            affordable = (c for c in combinations if c.get_usd(site_costs) - current_usd <= spare_usd)
-            finalists += sorted(affordable, key=lambda item: item.failed)[:_FINALISTS_AT_BUDGET]
+            finalists += sorted(affordable, key=lambda c: (not c.is_eligible, c.failed))[
+                :_FINALISTS_AT_BUDGET
+            ]
+        for ratings in zip(*(rate_groups(item.p99s_by_chain) for item in affordable), strict=True):
+            limit = min(ratings) * (1 + _FRONTIER_TOLERANCE)
+            finalists.append(
+                next(c for c, rating in zip(affordable, ratings, strict=True) if rating <= limit)
+            )
         return [item.layouts for item in finalists], tolerance
 
     def _select_frontier(
-        self, designs: dict[tuple[Layout, ...], ScoredDesign]
+        self,
+        designs: dict[tuple[Layout, ...], ScoredDesign],
+        results: Sequence[ChainTrials],
+        chosen: tuple[Layout, ...] | None,
     ) -> dict[tuple[Layout, ...], ScoredDesign]:
-        """Return the designs that none beats, cheapest first, and name them in that order.
+        """Return the `chosen` design and those that none beats, cheapest first.
 
         Of nearly equal designs, the one with the fewest changes stays. A dearer one must be materially better.
         A design that survives smaller losses than today's beats none that survives as much.
@@ -326,23 +360,29 @@ class _Search:
 
         def to_point(layouts: tuple[Layout, ...]) -> Point:
             design = designs[layouts]
-            flaws = (not design.keeps_levels, not design.has_n_plus_one)
-            return Point(design.usd_per_month, (design.failed_fraction, design.p99_s, *flaws))
+            groups = rate_groups(score.year.p99_by_group for score in design.chains.values())
+            flaws = (
+                not _is_eligible(layouts, results),
+                not design.keeps_levels,
+                not design.may_have_n_plus_one,
+            )
+            return Point(design.usd_per_month, (design.failed_fraction, design.p99_s, *groups, *flaws))
 
         keys = [key for key, design in designs.items() if design.keeps_promise] or list(designs)
         points = {key: to_point(key) for key in keys}
         # Of two points within its tolerance, `select_front` keeps the earlier one.
-        keys.sort(key=lambda key: len(designs[key].changes))
+        keys.sort(key=lambda key: (key != chosen, len(designs[key].changes)))
         tolerance = Tolerance(self._usd_tolerance, _NEGLIGIBLE_SHARE)
         keys = [keys[i] for i in select_front([points[key] for key in keys], tolerance)]
-        keys.sort(key=lambda key: (round(points[key].usd), points[key].values))
+        keys.sort(key=lambda key: (key != chosen, round(points[key].usd), points[key].values))
         tolerance = Tolerance(usd=1.0, share=_FRONTIER_TOLERANCE)
         keys = [keys[i] for i in select_front([points[key] for key in keys], tolerance)]
-        # N+1 capacity, which is the last value, does not alone keep a design on the frontier.
+        # N+1 capacity, which is the last value, keeps a design on the frontier only where it is required.
         without_n_plus_one = [Point(points[key].usd, points[key].values[:-1]) for key in keys]
         keys = [keys[i] for i in select_front(without_n_plus_one, Tolerance())]
-        keys.sort(key=lambda key: points[key].usd)
-        return {key: _with_name(designs[key], f"design-{n}") for n, key in enumerate(keys, 1)}
+        if chosen and chosen not in keys:
+            keys.append(chosen)
+        return {key: designs[key] for key in sorted(keys, key=lambda key: points[key].usd)}
 
     def _find_steps(self, results: Sequence[ChainTrials]) -> list[ScoredDesign]:
         """Return the steps that improve something and worsen nothing, by failed requests saved for each dollar."""
@@ -414,7 +454,7 @@ class _Search:
         extra_failed = {}
         for index, result in enumerate(results):
             chosen = next(trial for trial in result.trials if trial.layout == layouts[index])
-            for trial in (trial for trial in result.trials if not trial.is_sacrificed):
+            for trial in (trial for trial in result.trials if trial.shortfall <= chosen.shortfall):
                 extra = trial.score.year.failed_fraction / (chosen.score.year.failed_fraction or 1.0) - 1
                 # A layout with nearly the same result mostly has the same causes, and would never win clearly.
                 if extra > MATERIAL and self._get_extra_usd(chosen, trial, layouts) <= spare_usd:
@@ -427,6 +467,10 @@ class _Search:
         }
         designs = self._build_all(by_result[key] for key in sorted(by_result)[:_MAX_RIVALS]).values()
         return [_with_name(design, f"rival-{number}") for number, design in enumerate(designs, 1)]
+
+
+def _is_eligible(layouts: Sequence[Layout], results: Sequence[ChainTrials]) -> bool:
+    return all(layout in result.eligible for layout, result in zip(layouts, results, strict=True))
 
 
 def _explain_unusable_sites(topology: Topology, scorer: Scorer, options: ChainOptions) -> dict[str, str]:

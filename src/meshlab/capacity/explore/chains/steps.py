@@ -31,6 +31,8 @@ class Step:
 def list_one_step_changes(topology: Topology, chain: str, day: date | None = None) -> list[Step]:
     """Return each change of one step to the Service of a workload; none unless meshlab deploys it.
 
+    They answer what would have helped, so a step may use a client that has no release for a coming fork yet.
+
     Examples
     --------
     >>> import meshlab
@@ -43,7 +45,7 @@ def list_one_step_changes(topology: Topology, chain: str, day: date | None = Non
     if main is None:
         return []
     sampler = PriceSampler(DEFAULT_SAMPLE_COUNT, 0, topology=topology)
-    options = ChainOptions(ClusterDemand(topology, day), main, 0, sampler)
+    options = ChainOptions(ClusterDemand(topology, day), main, 0, sampler, allows_open_release=True)
     before = compute_monthly_total(complete(topology, topology, day), sampler)
     steps = []
     for layout in options.list_steps(options.today):

@@ -1,0 +1,88 @@
+"""The design that `explore` recommends is the cheapest, no worse for anyone, and can be deployed."""
+
+import pandas as pd
+import pytest
+
+import meshlab
+from support.hosted import LARGE, build_hosted_cluster, with_offers
+
+pytestmark = pytest.mark.long
+HORIZON = "3mo"
+
+
+def add_hosted_site(cluster, name, number, **fields):
+    network = f"10.{number}.0.0/24"
+    return cluster.add_site(name, place="hosted", network=network, latency="30ms", fails="0.3/y", **fields)
+
+
+@pytest.fixture(scope="module")
+def two_chains():
+    return meshlab.load("hardened").remove("ethereum", "worker-2", "worker-5")
+
+
+def test_a_further_offer_does_not_make_the_recommendation_dearer():
+    cluster = meshlab.load("reference").remove("solana", "worker-1", "ethereum", "worker-2")
+    market = add_hosted_site(cluster, "far", 43, candidate=True, included_traffic="500TB")
+    market = with_offers(market, LARGE | {"sites": ["far"], "monthly_cost": 600})
+    searches = [design.explore(horizon=HORIZON) for design in (cluster, market)]
+    before, after = (search.frontier().loc[search.recommended] for search in searches)
+    assert after["usd_per_month"] <= before["usd_per_month"] + 1
+    # The offer does make designs without a spare both cheaper and more reliable.
+    figures = searches[1].frontier()[["usd_per_month", "failed_request_fraction"]]
+    assert (figures < after[figures.columns]).all(axis=1).any()
+
+
+def test_the_slowest_chain_hides_neither_the_loss_nor_the_gain_of_another(two_chains):
+    cluster = add_hosted_site(two_chains, "south", 43, candidate=True, included_traffic="500TB")
+    users = [
+        {"name": "home", "share": "50%", "latency": {"dc-1": "5ms", "south": "60ms"}},
+        {"name": "abroad", "share": "50%", "latency": {"dc-1": "60ms", "south": "8ms"}},
+    ]
+    # The offer is too small for Solana, which therefore stays slow abroad.
+    offer = LARGE | {"sites": ["south"], "cores": 24, "memory": "128GiB", "monthly_cost": 900}
+    cluster = with_offers(cluster.update(cluster.name, users=users), offer)
+    frontier = cluster.explore(horizon=HORIZON).frontier()
+    assert (frontier["p99_tron_abroad_ms"] < 0.6 * frontier["p99_abroad_ms"]).any()
+
+    near = cluster.update("south", candidate=False).update("worker-6", site="south", monthly_cost=900)
+    search = near.explore(horizon=HORIZON)
+    frame = search.shortlist().filter(like="p99_tron")
+    assert (frame.loc[search.recommended] <= 1.1 * frame.loc["today"]).all()
+
+
+@pytest.mark.parametrize("budget", [None, pytest.param(9000, marks=pytest.mark.nightly)])
+def test_an_overloaded_chain_does_not_strip_another(two_chains, budget):
+    cluster = two_chains.update("tron", requests_per_second=1e9, max_requests_per_second=4000)
+    search = cluster.explore(horizon=HORIZON, budget=budget)
+    assert search.design(search.recommended)["solana"].replicas == 2
+
+
+@pytest.mark.nightly
+def test_the_rate_to_measure_is_not_that_of_another_chain(two_chains):
+    failed = two_chains.availability(service="tron").to_frame().loc["tron", "failed_request_fraction"]
+    search = two_chains.explore(horizon=HORIZON, min_availability={"tron": 1 - 1.1 * failed})
+    assert search.measurement.endswith("of tron")
+
+
+def test_an_unknown_load_is_not_n_plus_one_and_frees_no_replica():
+    cluster = build_hosted_cluster().add_machine("third", like="worker-2")
+    cluster = cluster.update("ethereum", requests_per_second=None, max_requests_per_second=None)
+    cluster = cluster.update("ethereum", replicas=3, machines=["worker-2", "worker-5", "third"])
+    search = cluster.explore(horizon=HORIZON)
+    assert search.design(search.recommended)["ethereum"].replicas == 3
+    assert search.frontier().loc[search.recommended, "n_plus_one"] is pd.NA
+
+
+@pytest.mark.nightly
+def test_a_cheaper_offer_leaves_a_copy_of_the_data():
+    cluster = build_hosted_cluster().add_site("other", like="dc-1", network="10.43.0.0/24", candidate=True)
+    cluster = cluster.update("ethereum", requests_per_second=600, max_requests_per_second=2000)
+    cluster = with_offers(cluster, LARGE | {"monthly_cost": 300})
+    search = cluster.explore(horizon=HORIZON)
+    assert search.design(search.recommended).check(against=cluster).to_frame().loc["plan", "passed"]
+
+
+def test_the_headline_names_a_fork_that_stops_the_current_design():
+    cluster = build_hosted_cluster().update("ethereum", image="ethereum/client-go:v1.17.11")
+    assert "2027-01-26" in cluster.explore(horizon=HORIZON).title
+    assert "2027-01-26" not in cluster.explore(horizon="1mo").title
