@@ -59,6 +59,7 @@ from meshlab.simulate.availability.trees.rates import (
     collect_rates,
     sample_unavailabilities,
     sample_unavailability,
+    separate_by_chain,
     to_rates,
     to_unavailabilities,
 )
@@ -402,8 +403,10 @@ class _ServiceSolver:
     def _get_draws(self, name: str, extended: Mapping[str, Reliability]) -> NDArray[np.float64]:
         if name not in extended:
             return self._draws.get(name, self._zero_draws)
-        source = "" if is_client_fault(name) else self._topology[name].source
-        return sample_unavailability(extended[name], source, self._zero_draws.size, self._seed)
+        samples = self._zero_draws.size
+        if is_client_fault(name):
+            return sample_unavailability(separate_by_chain(name, extended[name]), "", samples, self._seed)
+        return sample_unavailability(extended[name], self._topology[name].source, samples, self._seed)
 
     def _evaluate_downtime(
         self, diagrams: CompiledCircuit, names: Mapping[str, str], extended: Mapping[str, Reliability]

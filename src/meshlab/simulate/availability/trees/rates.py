@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Hashable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from statistics import NormalDist
 from typing import TYPE_CHECKING, NamedTuple
@@ -93,8 +93,10 @@ def sample_unavailabilities(
     draws = {name: np.broadcast_to(share, samples) for name, (share, _) in delay_shares(topology).items()}
     for event, restart in collect_restarts(topology).items():
         draws[event] = np.broadcast_to(restart.unavailability, samples)
-    for event, fault in (collect_client_faults(topology) | collect_common_causes(topology)).items():
-        draws[event] = sample_unavailability(fault, "", samples, seed)
+    for event, fault in collect_client_faults(topology).items():
+        draws[event] = sample_unavailability(separate_by_chain(event, fault), "", samples, seed)
+    for event, outage in collect_common_causes(topology).items():
+        draws[event] = sample_unavailability(outage, "", samples, seed)
     for component in topology:
         reliability = component.reliability
         if reliability is None or reliability.rate <= 0 or reliability.repair.mean <= 0:
@@ -133,7 +135,7 @@ def draw_uncertain_rates(topology: Topology, samples: int, seed: int) -> dict[st
             rates[event] = UncertainRate(label, draws / reliability.rate)
 
     for event, fault in collect_client_faults(topology).items():
-        add(event, f"`software-faults` of {_get_subject(event)}", fault)
+        add(event, f"`software-faults` of {_get_subject(event)}", separate_by_chain(event, fault))
     for event, outage in collect_common_causes(topology).items():
         if cause := find_common_cause(event):
             add(event, f"`{cause.key}`", outage)
@@ -143,6 +145,11 @@ def draw_uncertain_rates(topology: Topology, samples: int, seed: int) -> dict[st
             first = first_names.setdefault(_get_estimate(reliability, component.source), component.name)
             add(component.name, f"`fails` of {first}", reliability, component.source)
     return rates
+
+
+def separate_by_chain(event: str, fault: Reliability) -> Reliability:
+    """Return a client's fault with draws that only its own chain shares. One chain says nothing about another's."""
+    return replace(fault, source=_get_subject(event))
 
 
 def _get_subject(event: str) -> str:
