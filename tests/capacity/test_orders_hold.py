@@ -42,7 +42,8 @@ def test_each_order_comes_in_time_and_no_level_drops(seed):
     design = generate_design(seed)
     sizing, schedule = plan(design)
     for obstacle in sizing.obstacles:
-        assert "`request-timeout`, so raise that" in obstacle.describe(today())
+        assert obstacle.row.bottleneck.resource is Resource.TIMEOUT
+        assert "`request-timeout`" in obstacle.describe(today())
         design = design.update(obstacle.row.service, request_timeout="10s")
         sizing, schedule = plan(design)
     assert not sizing.obstacles

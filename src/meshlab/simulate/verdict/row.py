@@ -161,12 +161,13 @@ class LossRow:
         # Above full load, the proxy only sheds what the bottleneck could not serve anyway.
         if self.state is not State.UP and self.cause == REJECTED and (self.load or 0.0) <= FULL:
             return Bottleneck(Resource.PROXY)
-        if self.state is State.UP or self.period.step.overloaded:
+        # If the peak itself fits, only the retries of requests that have failed for another reason can overload.
+        peak_fits = self.load is not None and not self._exceeds_max_load
+        if self.state is State.UP or (self.period.step.overloaded and not peak_fits):
             return self._find_fullest_queue()
         if any(not route.queues for routes in self.period.routing.routes for route in routes):
             return Bottleneck(Resource.ROUTE)
-        has_room = (self.load or 0.0) <= self.chain.load.max_load
-        return Bottleneck(Resource.TIMEOUT) if has_room else self._find_fullest_queue()
+        return self._find_fullest_queue() if self._exceeds_max_load else Bottleneck(Resource.TIMEOUT)
 
     def _find_slow_hardware(self) -> Bottleneck | None:
         """Return the disk or the connection because of which a replica cannot follow its chain."""
