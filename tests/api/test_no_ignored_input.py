@@ -268,6 +268,8 @@ PURCHASING_ONLY = {
     "offers.network-rate",
     "offers.monthly-cost",
     "offers.setup-cost",
+    "offers.purchase-cost",
+    "machines.purchase-cost",
     "offers.delivery",
     "workloads.response-size",
     "demand.scale",

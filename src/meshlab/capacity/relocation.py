@@ -146,6 +146,7 @@ def _convert(machine: Machine, provider: str, neighbour: Machine | None) -> Mach
         spot=False,
         network_rate=0.0,
         monthly_cost=None,
+        purchase_cost=None,
         offer="",
         boot=template.boot,
         reliability=template.reliability,

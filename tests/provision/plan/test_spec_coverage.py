@@ -44,7 +44,7 @@ DESCRIPTIVE_FIELDS = {
     "zone": "site zone_id",
     # on-premises hardware is discovered, not provisioned
     "machine": "site nat cores other_addresses memory network_rate boot disks host monthly_cost ephemeral_storage"
-    " extended_resources not_ready observed offer",
+    " extended_resources not_ready observed offer purchase_cost",
     "link": "a b latency loss bandwidth mtu routed",
     "overlay": "technology discovery claimed_prefix",
     "discovery": "within",

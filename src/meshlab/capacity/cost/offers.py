@@ -89,6 +89,7 @@ def fit_offer(topology: Topology, wanted: Machine) -> Machine | None:
                 network_rate=offer.network_rate or wanted.network_rate,
                 disks=tuple(replace(disk, size=sizes.get(disk, disk.size)) for disk in wanted.disks),
                 monthly_cost=offer.monthly_cost,
+                purchase_cost=offer.purchase_cost,
             )
     return None
 
@@ -120,6 +121,7 @@ def _copy_servers(topology: Topology, site: str) -> list[Offer]:
             storage=tuple(disk.size for disk in machine.disks if not disk.system),
             network_rate=machine.network_rate,
             monthly_cost=round(own_row.mid * HOURS_PER_MONTH, 2) if own_row else machine.monthly_cost,
+            purchase_cost=machine.purchase_cost,
         )
         named = replace(offer, name=f"like-{machine.name}", like=machine.name)
         kinds.setdefault((offer, machine.instance_type), named)
@@ -148,6 +150,7 @@ def build_machine(
         other_addresses=(),
         host="",
         monthly_cost=offer.monthly_cost,
+        purchase_cost=offer.purchase_cost,
         unschedulable=False,
         not_ready=False,
         gaps=tuple(gap for gap in template.gaps if not gap.startswith("address:")),

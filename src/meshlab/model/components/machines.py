@@ -48,7 +48,8 @@ class Machine(Component):
 
     A size of 0 is unknown. Allocatable CPU and memory are the size minus `reserved_cores` and `reserved_memory` (None:
     the Talos defaults); `ephemeral_storage` and `extended_resources` are allocatable amounts. `monthly_cost` is in USD.
-    `offer` names the offer that a rented server is ordered as.
+    `offer` names the offer that a rented server is ordered as. A server that is bought has a `purchase_cost` in USD,
+    which is paid once; its `monthly_cost` is then what it costs to run.
 
     `not_ready` means that the node was NotReady when it was read. `observed` names the values that were read from the
     Node, which plans do not apply; see `meshlab.model.assumptions.observed`.
@@ -90,6 +91,7 @@ class Machine(Component):
     installer_image: str = ""
     extensions: tuple[str, ...] = ()
     offer: str = ""
+    purchase_cost: float | None = None
 
     @property
     def place(self) -> str:

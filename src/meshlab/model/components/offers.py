@@ -1,4 +1,4 @@
-"""A server that can be rented."""
+"""A server that can be rented or bought."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ class Offer:
 
     `memory` and the size of each data disk in `storage` are in bytes, and `network_rate` is in bits per second.
     `monthly_cost` and the one-off `setup_cost` are in USD, and `delivery` is in seconds. None means unknown.
+    A server that is bought has a `purchase_cost` in USD, and its `monthly_cost` is what it costs to run.
     `like` names the machine that the offer copies, at a site that states no offers.
     """
 
@@ -24,3 +25,4 @@ class Offer:
     setup_cost: float = 0.0
     delivery: float | None = None
     like: str = ""
+    purchase_cost: float | None = None

@@ -21,7 +21,7 @@ from meshlab.model.topology import Topology, get_stated_components
 
 _USD_PATTERN = re.compile(r"(us)?(\$|usd)?")
 _PER_MONTH_PATTERN = re.compile(r"(/|per|a)(mo|month)$")
-_PRICE_COLUMNS = ("monthly-cost", "setup-cost")
+_PRICE_COLUMNS = ("monthly-cost", "setup-cost", "purchase-cost")
 _TIME_UNITS = {"minute": "m", "min": "m", "hour": "h", "day": "d", "week": "w"}
 
 
@@ -109,7 +109,7 @@ def _parse_cell(table: CsvTable, column: str, text: str, sites: tuple[str, ...])
             return [parse_size(size) for size in split_disks(text)]
         case "currency":
             return _require_usd(text)
-        case "monthly-cost" | "setup-cost":
+        case "monthly-cost" | "setup-cost" | "purchase-cost":
             amount, unit = parse_quantity(text)
             _require_usd(unit)
             return amount

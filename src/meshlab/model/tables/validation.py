@@ -69,6 +69,7 @@ COLUMNS: dict[str, Columns] = {
         "network-rate": ("network", "port", "bandwidth"),
         "monthly-cost": ("price", "cost", "monthly", "monthly-price", "rent", "usd-per-month"),
         "setup-cost": ("setup", "setup-fee", "setup-price"),
+        "purchase-cost": ("purchase", "purchase-price"),
         "delivery": ("delivery-time", "lead-time"),
         "currency": (),
     },

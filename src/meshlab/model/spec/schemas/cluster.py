@@ -151,6 +151,12 @@ class MachineSpec(ComponentSpec):
     monthly_cost: float | None = Field(
         None, ge=0, le=1e9, description="USD per month; overrides the price table."
     )
+    purchase_cost: float | None = Field(
+        None,
+        ge=0,
+        le=1e9,
+        description="USD, once, to buy the server. `monthly-cost` is then its running cost.",
+    )
     spot: bool = Field(False, description="A spot instance. Provisioning does not request one.")
     not_ready: bool = Field(False, description="The node is NotReady and counts as failed.")
     observed: tuple[ObservedValue, ...] = Field(

@@ -1,4 +1,4 @@
-"""The schema of the servers that can be rented."""
+"""The schema of the servers that can be rented or bought."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def _list_disks(value: Any) -> Any:
 
 
 class OfferSpec(SpecModel):
-    """A server that can be rented. In the list, a file name stands for the offers of that CSV file."""
+    """A server that can be rented or bought. In the list, a file name stands for the offers of that CSV file."""
 
     name: Name = Field(description="The provider's name for it.")
     sites: tuple[Name, ...] = Field((), description="Where it can be ordered; default: every hosted site.")
@@ -52,6 +52,9 @@ class OfferSpec(SpecModel):
     network_rate: Rate = Field(0.0, description="Network bandwidth, such as 10Gbps.")
     monthly_cost: float = Field(ge=0, le=1e9, description="USD per month, with space, power and port.")
     setup_cost: float = Field(0.0, ge=0, le=1e9, description="USD, once.")
+    purchase_cost: float | None = Field(
+        None, ge=0, le=1e9, description="USD, once, to buy the server. Without it, the server is rented."
+    )
     delivery: Duration | None = Field(None, description="Time from order to delivery, such as 1d.")
 
     model_config = ConfigDict(json_schema_extra={"type": ["object", "string"]})
