@@ -91,7 +91,7 @@ def test_dates_orders_and_total_follow_from_the_bundled_rates(small_disks):
 
     purchases = [7.68 * 240, 3.84 * 240, 256 * 12]
     increases = [3.84 * 240 / 48, 1.92 * 240 / 48, 256 * 12 / 48]
-    aws = 3 * (730.5 * (0.192 + 0.005) + 100 * 0.08) + 5  # the control plane's traffic costs about 5 USD
+    aws = 3 * (730.5 * (0.192 + 0.005) + 100 * 0.08) + 6  # traffic costs about 5 USD, and a KMS key 1
     today = aws + 1_100 + 400 + 300 + 250 + 100
     assert orders["purchase_usd"].tolist() == pytest.approx(purchases)
     assert orders["usd_per_month"].tolist() == pytest.approx(today + np.cumsum(increases), abs=1)

@@ -12,6 +12,7 @@ from meshlab.api import arguments
 from meshlab.api.arguments import Duration
 from meshlab.api.chain_table import tabulate_chains
 from meshlab.api.comparison_answer import (
+    describe_payback,
     find_miss_probability,
     list_promised_services,
     summarize_designs,
@@ -47,6 +48,7 @@ from meshlab.api.result import (
 from meshlab.base.messages.warning_note import WarningNote
 from meshlab.base.reporting.html import Cell, html_table, keep_dates_whole
 from meshlab.capacity.chains import list_replica_outages
+from meshlab.capacity.cost.payback import Payback, list_paybacks
 from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
 from meshlab.capacity.forecast.headroom import GROWTH
 from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
@@ -173,7 +175,15 @@ class DesignComparison(Result):
         return [design.upgraded for design in self._designs]
 
     @cached_property
+    def _paybacks(self) -> list[Payback]:
+        designs = {design.label: design.topology for design in self._designs}
+        return list(list_paybacks(designs, self._conditions.samples, self._conditions.seed))
+
+    @cached_property
     def _answer(self) -> str:
+        return ". ".join(filter(None, (*map(describe_payback, self._paybacks), self._rank_designs())))
+
+    def _rank_designs(self) -> str:
         upgraded = self._list_upgraded()
         if self.objective is None:
             return summarize_designs(self._designs, upgraded)
@@ -213,6 +223,8 @@ class DesignComparison(Result):
         slowest chain and group of users.
         With an objective, ``monthly_miss_probability`` is that of the worst chain, or else of the worst service.
         If a client lacks a past fork, ``upgraded_downtime_min_per_year`` has the downtime once that is fixed.
+        If a design buys servers in place of those that another rents, it has ``usd_once`` and ``payback_months``,
+        against the first such design. The payback is infinite if buying never pays.
         """
         requests = list_request_types(self._designs)
         rows = []
@@ -247,6 +259,9 @@ class DesignComparison(Result):
             frame["monthly_miss_probability"] = list(map(find_miss_probability, self._designs))
         if fixed := self._list_upgraded():
             frame["upgraded_downtime_min_per_year"] = list(map(_get_downtime, fixed))
+        if self._paybacks:
+            frame["usd_once"] = {payback.bought: payback.usd_once for payback in self._paybacks}
+            frame["payback_months"] = {payback.bought: payback.months for payback in self._paybacks}
         return frame
 
     def promises(self) -> pd.DataFrame:

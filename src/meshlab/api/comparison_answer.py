@@ -16,6 +16,7 @@ from meshlab.api.promise_text import (
     list_leading_services,
 )
 from meshlab.api.result import format_cell, format_name_list
+from meshlab.capacity.cost.payback import Payback
 from meshlab.capacity.evaluated_design import EvaluatedDesign, is_worse
 from meshlab.capacity.report.formatting import span
 from meshlab.capacity.service_changes import list_request_changes
@@ -51,6 +52,20 @@ def summarize_designs(designs: Sequence[EvaluatedDesign], upgraded: Sequence[Eva
     elif not winner or any(design.headroom.first_limit.status != "holds" for design in designs):
         sentences.append(_describe_n_plus_one(designs))
     return ". ".join(filter(None, sentences))
+
+
+def describe_payback(payback: Payback) -> str:
+    """Name the month in which buying pays."""
+    price = f'"{payback.bought}" costs {payback.usd_once:,.0f} USD once'
+    rival = f'against "{payback.rented}"'
+    if math.isnan(payback.months):
+        return f"{price}. Whether buying pays {rival} is unknown, because they lack different prices"
+    if math.isinf(payback.months):
+        return f"{price}, and buying never pays {rival}"
+    text = f"{price}, and buying pays in month {max(math.ceil(round(payback.months, 6)), 1)} {rival}"
+    if payback.months > payback.life_months:
+        text += f", after the {payback.life_months:.0f} months that a server is expected to last"
+    return text
 
 
 def _describe_winner(designs: Sequence[EvaluatedDesign]) -> str:

@@ -55,3 +55,17 @@ def find_balancer_by_host(topology: Topology, text: str) -> LoadBalancer | None:
         ) or balancer.name.lower() == text.lower().partition(".")[0]:
             return balancer
     return None
+
+
+def find_own_dns_name(topology: Topology) -> str:
+    """Return the endpoint's host name if it needs a DNS record of its own, or else an empty string.
+
+    No record is needed with a load balancer, or if the endpoint is an IP address, a machine name or an AWS host name.
+    """
+    name = get_endpoint_host(topology).rstrip(".")
+    has_load_balancer = any(
+        balancer.technology != "dns" for balancer in topology.get_components(LoadBalancer)
+    )
+    if has_load_balancer or parse_host_address(name) or find_machine_by_host(topology, name):
+        return ""
+    return name if "." in name and not name.endswith(".amazonaws.com") else ""

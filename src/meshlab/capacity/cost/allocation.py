@@ -90,7 +90,9 @@ def allocate_bill(topology: Topology, sampler: PriceSampler) -> Allocation:
             _charge_node(allocation, topology, placement, name, usd=factor * usd, pod_use=pod_use)
     charged_usd = sum(map(allocation.get_total, placement.nodes)) + allocation.idle
     allocation.shared = max(round(total_usd - charged_usd, 9), 0.0)
-    _mark_unpriced_nodes(allocation, topology, placement, priced=direct_usd)
+    # A purchase price alone leaves the running cost unknown.
+    running = {name for line in lines if not (line.missing or line.is_depreciation) for name in line.shares}
+    _mark_unpriced_nodes(allocation, topology, placement, priced=running)
     for workload in topology.all_workloads:
         if workload.name not in volume_usd and _has_billed_volume(topology, workload):
             allocation.unpriced_volumes.add(workload.name)

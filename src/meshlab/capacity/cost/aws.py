@@ -18,6 +18,7 @@ from meshlab.capacity.cost.line import (
     is_spot,
     make_hourly_line,
     make_instance_line,
+    make_monthly_line,
     make_unpriced_line,
 )
 from meshlab.capacity.cost.traffic import Flow, list_billable_flows
@@ -25,14 +26,11 @@ from meshlab.model import Disk, Machine, Topology
 from meshlab.model.components import LoadBalancer
 from meshlab.model.hardware.billing import EBS_TYPES, get_billing_category, get_price_region
 from meshlab.model.tables.loading import UNIT_SCALE, load_disk_table
+from meshlab.review.endpoint_host import find_own_dns_name
 from meshlab.review.interface import is_specified
 
 if TYPE_CHECKING:
     from meshlab.capacity.cost.price_sampling import PriceSampler
-
-
-PROVISIONED_ITEMS = ("kms-key", "hosted-zone")
-"""The rows of the price table for resources that a plan creates, and that a design does not describe."""
 
 
 class _InstanceKind(NamedTuple):
@@ -90,11 +88,23 @@ def price_aws(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
         yield make_hourly_line(
             "network load balancer, capacity units", "nlb-capacity", count, sampler, topology.aws_region
         )
+    yield from _price_keys_and_zone(topology, sampler)
     traffic_flows = list_billable_flows(topology, sampler)
     for flow in traffic_flows:
         yield _price_transfer(flow, sampler)
     if private_zones:
         yield _price_nat_traffic(machines, traffic_flows, sampler)
+
+
+def _price_keys_and_zone(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
+    """Yield what a bring-up creates beside its instances. Without a control plane, there is none."""
+    regions = {site.name for site in topology.sites if site.place == "aws-region"}
+    if not topology.control_plane or not any(machine.site in regions for machine in topology.machines):
+        return
+    key_count = 1 + any(workload.seal == "awskms" for workload in topology.workloads)  # One is for the disks.
+    yield make_monthly_line("KMS keys", "kms-key", key_count, sampler, topology.aws_region)
+    if topology.orchestrator is None and find_own_dns_name(topology):
+        yield make_monthly_line("private DNS zone", "hosted-zone", 1, sampler, topology.aws_region)
 
 
 def _price_instances(

@@ -17,10 +17,11 @@ from meshlab.capacity.cost.line import (
     BillLine,
     has_explicit_price,
     make_hourly_line,
+    make_monthly_line,
     make_unpriced_line,
 )
 from meshlab.capacity.cost.price_sampling import PriceSampler
-from meshlab.capacity.cost.rack import price_on_premises, price_rent
+from meshlab.capacity.cost.rack import price_on_premises, price_purchases, price_rent
 from meshlab.model import Estimate, Machine, Topology
 from meshlab.model.chains.request_settings import get_caller_settings
 from meshlab.model.components import Host
@@ -229,6 +230,7 @@ def price_instance(machine: Machine, topology: Topology, sampler: PriceSampler) 
 def iter_bill_lines(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
     """Yield every line of the bill."""
     yield from _price_explicit_costs(topology, sampler)
+    yield from price_purchases(topology, sampler)
     yield from price_rent(topology, sampler)
     yield from _price_persistent_volumes(topology, sampler)
     yield from price_aws(topology, sampler)
@@ -237,6 +239,8 @@ def iter_bill_lines(topology: Topology, sampler: PriceSampler) -> Iterator[BillL
     yield from price_on_premises(topology, sampler)
     yield from price_hosting(topology, sampler)
     yield from _price_proxies(topology, sampler)
+    if topology.backups:
+        yield make_monthly_line("storage of the backups", "backup-storage", 1, sampler)
     if topology.orchestrator:
         price = topology.orchestrator.monthly_cost
         if price:

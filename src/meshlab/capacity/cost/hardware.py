@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from meshlab.capacity.cost.line import GIB, HOURS_PER_MONTH
-from meshlab.capacity.cost.offers import fit_offer, is_rented, sum_setup_fees
+from meshlab.capacity.cost.offers import fit_offer, is_rented, list_bought_machines, sum_setup_fees
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.cost.rack import (
     INCLUDED_DISK_BYTES,
@@ -36,9 +36,14 @@ def carry_cost(old: Machine, new: Machine, topology: Topology, sampler: PriceSam
     if new != old and is_rented(old, topology):
         return _replace_rented(old, new, topology, sampler)
     has_price_row = sampler.has_user_price(old.name)
-    if new == old or (old.monthly_cost is None and not has_price_row):
+    if new == old or (old.monthly_cost is None and old.purchase_cost is None and not has_price_row):
         return new
     difference = None if has_price_row else _estimate_monthly_difference(old, new, topology, sampler)
+    if (
+        difference is not None and old.purchase_cost is not None
+    ):  # New parts are depreciated with their server.
+        parts_usd = difference * sampler.get_median_price("server-life")
+        return replace(new, purchase_cost=round(old.purchase_cost + parts_usd, 2))
     if difference is None or old.monthly_cost is None:
         return replace(new, gaps=tuple(dict.fromkeys((*new.gaps, OLD_PRICE_GAP))))
     # A discounted machine that shrinks cannot save the whole difference of the list prices.
@@ -107,10 +112,14 @@ def _price_parts(sampler: PriceSampler, cores: float = 0, memory: float = 0, dis
 
 
 def estimate_purchase(before: Topology, after: Topology, sampler: PriceSampler) -> float:
-    """Return the USD to pay once for new parts, new servers that have no stated monthly cost, and setup fees."""
-    usd = sum_setup_fees(before, after)
+    """Return the USD to pay once for new parts, new servers and setup fees.
+
+    A new server costs its `purchase_cost`. One that has no price at all is estimated, if it is colocated.
+    """
+    bought = list_bought_machines(before, after)
+    usd = sum_setup_fees(before, after) + sum(bought.values())
     for new in after.machines:
-        if is_rented(new, after) or new.name not in before:
+        if is_rented(new, after) or new.name not in before or new.name in bought:
             continue
         old = before.machine(new.name)
         if old is not new and is_bare_metal(old, before):
@@ -120,7 +129,7 @@ def estimate_purchase(before: Topology, after: Topology, sampler: PriceSampler) 
             if is_server_sized(old):
                 usd += _price_parts(sampler, cores=new.cores - old.cores, memory=new.memory - old.memory)
     for new in find_colocated_machines(after, sampler):
-        if new.name not in before:
+        if new.name not in before and new.name not in bought:
             size = "16-cores" if new.cores <= 16 else "32-cores"
             disk_bytes = sum(disk.size for disk in new.disks if not disk.system) - INCLUDED_DISK_BYTES
             usd += sampler.get_median_price(f"server-{size}")

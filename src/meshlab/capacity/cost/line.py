@@ -50,6 +50,8 @@ class BillLine:
     is_volume: bool = False
     """Whether it pays for the persistent volumes of those workloads."""
     is_hourly: bool = False
+    is_depreciation: bool = False
+    """Whether it spreads a purchase over the months of its use, so that no monthly invoice has it."""
 
     def charge_to(self, machines: Iterable[Machine]) -> BillLine:
         """Return the line, divided evenly among some machines."""
@@ -113,3 +115,10 @@ def find_list_priced_machines(topology: Topology, category: str, sampler: PriceS
         and not has_explicit_price(machine, sampler)
         and get_billing_category(machine, topology) == category
     ]
+
+
+def make_depreciation_line(name: str, item: str, count: float, unit: str, sampler: PriceSampler) -> BillLine:
+    """Return the line for an item that is bought, and depreciated over the months of the row ``server-life``."""
+    monthly = count * sampler.sample_price(item) / sampler.sample_price("server-life")
+    sources = sampler.format_sources("price", item, "server-life")
+    return BillLine(name, count, unit, monthly, sources, is_depreciation=True)

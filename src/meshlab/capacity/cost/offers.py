@@ -62,6 +62,21 @@ def find_machine_offer(topology: Topology, machine: Machine) -> Offer | None:
     return next((offer for offer in offers if offer.name == machine.offer), None)
 
 
+def find_purchase_cost(topology: Topology, machine: Machine) -> float | None:
+    """Return the USD for which a machine is bought; None if it is rented. Without a price, it has its offer's."""
+    if machine.purchase_cost is not None or machine.monthly_cost is not None:
+        return machine.purchase_cost
+    offer = find_machine_offer(topology, machine)
+    return offer.purchase_cost if offer else None
+
+
+def list_bought_machines(before: Topology, after: Topology) -> dict[str, float]:
+    """Return the stated price of each server that a change buys, by the name of its machine."""
+    owned = {(m.name, m.offer) for m in before.machines if find_purchase_cost(before, m) is not None}
+    prices = {m.name: find_purchase_cost(after, m) for m in after.machines if (m.name, m.offer) not in owned}
+    return {name: usd for name, usd in prices.items() if usd is not None}
+
+
 def sum_setup_fees(before: Topology, after: Topology) -> float:
     """Return the USD to pay once for the rented servers that a change adds, or moves to another offer or site."""
     kept = {(machine.name, machine.site, machine.offer) for machine in before.machines}

@@ -6,7 +6,6 @@ from collections.abc import Iterable
 
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.capacity.assumptions import describe_assumed_fields
-from meshlab.capacity.cost.aws import PROVISIONED_ITEMS
 from meshlab.capacity.cost.bill import compute_monthly_total
 from meshlab.capacity.cost.line import find_list_priced_machines, has_explicit_price, is_spot
 from meshlab.capacity.cost.price_sampling import PriceSampler
@@ -42,8 +41,9 @@ def split_bill_notes(topology: Topology, live_price_keys: Iterable[str] = ()) ->
     for item in sampler.list_items():
         if item in _SCHEDULE_ITEMS:
             sampler.sample_price(item)
-        elif item in PROVISIONED_ITEMS:
-            sampler.sample_price(item, topology.aws_region)
+    sampler.sample_price(
+        "hosted-zone", topology.aws_region
+    )  # A plan in direct mode can create one despite Omni.
     warnings = [
         *expired,
         *describe_unused_entries(topology, "prices", sampler.get_used_origins()),

@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from meshlab.capacity.cost.line import (
@@ -17,10 +18,11 @@ from meshlab.capacity.cost.line import (
     BillLine,
     find_list_priced_machines,
     has_explicit_price,
+    make_depreciation_line,
     make_hourly_line,
     make_unpriced_line,
 )
-from meshlab.capacity.cost.offers import is_rented
+from meshlab.capacity.cost.offers import find_purchase_cost, is_rented
 from meshlab.capacity.cost.traffic import sample_outgoing_traffic
 from meshlab.model import Machine, MachineGroup, Topology
 from meshlab.model.hardware.billing import get_billing_category
@@ -93,8 +95,7 @@ def price_on_premises(topology: Topology, sampler: PriceSampler) -> Iterator[Bil
                 name, count, "piece", "set the machines' `monthly-cost` in the spec", sampler
             )
     for size, machines in _group_by_size(colocated_machines).items():
-        for line in _price_servers(size, machines, sites_with_rent, sampler):
-            yield line if line.shares else line.charge_to(machines)
+        yield from _price_servers(size, machines, sites_with_rent, sampler)
     yield from _price_disks(colocated_machines, sampler)
     if colocated_machines:
         monthly_usd = len(colocated_machines) * sampler.sample_price("remote-hands")
@@ -125,6 +126,16 @@ def _price_network(topology: Topology, sampler: PriceSampler) -> Iterator[BillLi
             yield make_unpriced_line(line.item, line.count, line.unit, hint, sampler)
 
 
+def price_purchases(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
+    """Yield the depreciation of the servers whose purchase price is stated."""
+    prices = {m.name: usd for m in topology.machines if (usd := find_purchase_cost(topology, m))}
+    if prices:
+        monthly_usd = sum(prices.values()) / sampler.sample_price("server-life")
+        source = f"the spec; {sampler.format_sources('price', 'server-life')}"
+        name = "bought servers, depreciation"
+        yield BillLine(name, len(prices), "piece", monthly_usd, source, shares=prices, is_depreciation=True)
+
+
 def price_rent(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
     """Yield the rent of each site that has one. It is a shared cost, which no machine's removal saves."""
     for site in topology.sites:
@@ -143,10 +154,8 @@ def _price_switches(topology: Topology, sampler: PriceSampler) -> Iterator[tuple
     rented = {machine.name for machine in topology.machines if is_rented(machine, topology)}
     switches = [group for group in switches if not (group.machines and rented.issuperset(group.machines))]
     if switches:
-        monthly_usd = len(switches) * sampler.sample_price("tor-switch") / sampler.sample_price("server-life")
-        sources = sampler.format_sources("price", "tor-switch", "server-life")
-        line = BillLine("top-of-rack switches, depreciation", len(switches), "piece", monthly_usd, sources)
-        yield "tor-switch", line
+        name = "top-of-rack switches, depreciation"
+        yield "tor-switch", make_depreciation_line(name, "tor-switch", len(switches), "piece", sampler)
 
 
 def _group_by_size(colocated_machines: Sequence[Machine]) -> dict[str, list[Machine]]:
@@ -162,32 +171,28 @@ def _price_servers(
     size: str, machines: Sequence[Machine], sites_with_rent: set[str], sampler: PriceSampler
 ) -> Iterator[BillLine]:
     name = f"servers of {size.replace('-', ' ')}"
-    count = len(machines)
     purchase_item = f"server-{size}"
     power_item = f"server-power-{size}"
     if not (sampler.has_price(purchase_item) and sampler.has_price(power_item)):
         hint = "set the machines' `monthly-cost` in the spec"
-        yield make_unpriced_line(name, count, "piece", hint, sampler)
+        yield make_unpriced_line(name, len(machines), "piece", hint, sampler).charge_to(machines)
         # A larger server costs at least as much as the largest with a price.
         name, purchase_item, power_item = f"{name}, first 32", "server-32-cores", "server-power-32-cores"
-    monthly_usd = count * sampler.sample_price(purchase_item) / sampler.sample_price("server-life")
-    yield BillLine(
-        f"{name}, depreciation",
-        count,
-        "piece",
-        monthly_usd,
-        sampler.format_sources("price", purchase_item, "server-life"),
-    )
+    estimated = [machine for machine in machines if machine.purchase_cost is None]
+    if estimated:
+        line = make_depreciation_line(
+            f"{name}, depreciation", purchase_item, len(estimated), "piece", sampler
+        )
+        yield line.charge_to(estimated)
     if housed := [machine for machine in machines if machine.site not in sites_with_rent]:  # a rent covers it
         monthly_usd = len(housed) * sampler.sample_price(power_item) * sampler.sample_price("colocation")
         sources = sampler.format_sources("price", power_item, "colocation")
         yield BillLine(f"{name}, colocation", len(housed), "piece", monthly_usd, sources).charge_to(housed)
     included_bytes = INCLUDED_MEMORY_BYTES.get(size, INCLUDED_MEMORY_BYTES["32-cores"])
-    extra_gib = sum(max(0.0, machine.memory - included_bytes) for machine in machines) / GIB
+    extra_gib = sum(max(0.0, machine.memory - included_bytes) for machine in estimated) / GIB
     if extra_gib:
-        monthly_usd = extra_gib * sampler.sample_price("server-memory") / sampler.sample_price("server-life")
-        sources = sampler.format_sources("price", "server-memory", "server-life")
-        yield BillLine(f"more memory in {name}", extra_gib, "GiB", monthly_usd, sources)
+        line = make_depreciation_line(f"more memory in {name}", "server-memory", extra_gib, "GiB", sampler)
+        yield line.charge_to(estimated)
 
 
 def _price_disks(machines: Sequence[Machine], sampler: PriceSampler) -> Iterator[BillLine]:
@@ -196,11 +201,13 @@ def _price_disks(machines: Sequence[Machine], sampler: PriceSampler) -> Iterator
             sum(disk.size for disk in machine.disks if not disk.system) - INCLUDED_DISK_BYTES, 0.0
         )
         for machine in machines
+        if machine.purchase_cost is None
     }
     if extra_tb := sum(shares.values()) / 1e12:
-        monthly_usd = extra_tb * sampler.sample_price("server-disk") / sampler.sample_price("server-life")
-        sources = sampler.format_sources("price", "server-disk", "server-life")
-        yield BillLine("larger data disks, depreciation", extra_tb, "TB", monthly_usd, sources, shares=shares)
+        line = make_depreciation_line(
+            "larger data disks, depreciation", "server-disk", extra_tb, "TB", sampler
+        )
+        yield replace(line, shares=shares)
 
 
 def _price_uplinks(topology: Topology, sampler: PriceSampler) -> Iterator[tuple[str, BillLine]]:

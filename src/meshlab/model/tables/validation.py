@@ -144,7 +144,7 @@ _PRICE_UNITS = {
     "io2-provisioned": "IOPS",
     "gp3-throughput": "USD/MiBps-month",
     "inter-az inter-region egress nat-gb": "USD/GB",
-    "kms-key hosted-zone omni proxy uplink-* *-other": "USD/month",
+    "kms-key hosted-zone backup-storage omni proxy uplink-* *-other": "USD/month",
     "server-life": "month",
     "lead-time-*": "day",
     "spot-share": "%",

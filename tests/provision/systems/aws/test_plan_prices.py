@@ -13,8 +13,11 @@ from meshlab.capacity.cost.price_notes import list_bill_notes
 from meshlab.live.target import Target
 from meshlab.model import Disk, Topology
 from meshlab.model.spec import data_file
+from meshlab.provision.modelled.change import get_default_mode
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.aws.quotes import quote_public_address
+from meshlab.provision.systems.aws.steps import add_aws_steps
 from meshlab.provision.systems.outcome import StepFailed
 from support.provision.aws_account import build_aws_steps
 
@@ -93,6 +96,16 @@ def test_keys_zones_and_addresses_have_the_prices_of_the_project(tmp_path: Path)
     assert (steps["aws/disk-key"].cost.monthly, steps["aws/endpoint"].cost.monthly) == (3, 2)
     assert quote_public_address(cluster).per_hour == 0.002
     assert not any("kms-key" in note or "hosted-zone" in note for note in list_bill_notes(cluster))
+
+
+@pytest.mark.parametrize("spec", ["starter.yaml", "hardened.yaml", "reference.yaml"])
+def test_the_bill_has_everything_that_the_plan_creates(tmp_path: Path, spec: str) -> None:
+    cluster = load_project(tmp_path, spec=spec)
+    builder = PlanBuilder(cluster, Target("here", Path("absent")), mode=get_default_mode(cluster))
+    add_aws_steps(builder)
+    items = (*MACHINE_ITEMS, "KMS keys", "private DNS zone")
+    billed = sum(item.monthly.mid for item in monthly_cost(cluster) if item.item.startswith(items))
+    assert sum(step.cost.monthly for step in builder.steps) == pytest.approx(billed)
 
 
 def test_a_change_to_a_type_without_a_price_has_an_unknown_cost(tmp_path: Path) -> None:

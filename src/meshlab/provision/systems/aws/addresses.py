@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from meshlab.model import Machine, Topology
-from meshlab.model.components import LoadBalancer
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.settings import setting
@@ -25,7 +24,7 @@ from meshlab.provision.systems.aws.terraform import (
 )
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.review.endpoint_host import find_machine_by_host, get_endpoint_host, parse_host_address
+from meshlab.review.endpoint_host import find_own_dns_name
 
 if TYPE_CHECKING:
     from meshlab.live.aws.dns import PrivateZone
@@ -50,24 +49,8 @@ def add_elastic_ip_step(builder: PlanBuilder, machine: Machine, *prerequisites: 
 
 
 def get_managed_dns_name(builder: PlanBuilder) -> str:
-    """Return the API endpoint's host name if meshlab must create its DNS record, otherwise an empty string.
-
-    No record is needed with Omni or a load balancer, or if the endpoint is an IP address, a machine name or an
-    AWS host name.
-    """
-    topology = builder.topology
-    name = get_endpoint_host(builder.topology).rstrip(".")
-    load_balancers = [
-        balancer for balancer in topology.get_components(LoadBalancer) if balancer.technology != "dns"
-    ]
-    if (
-        builder.mode == "omni"
-        or load_balancers
-        or parse_host_address(name)
-        or find_machine_by_host(topology, name)
-    ):
-        return ""
-    return name if "." in name and not name.endswith(".amazonaws.com") else ""
+    """Return the API endpoint's host name if meshlab must create its DNS record. With Omni, it is empty."""
+    return "" if builder.mode == "omni" else find_own_dns_name(builder.topology)
 
 
 def add_endpoint_step(builder: PlanBuilder, name: str, vpc: str, *prerequisites: str) -> str:

@@ -27,7 +27,7 @@ def quote_public_address(topology: Topology) -> Cost:
 
 
 def quote_monthly_item(item: str, topology: Topology) -> Cost:
-    """Return the cost of one of `PROVISIONED_ITEMS`, such as a KMS key."""
+    """Return the cost of an item with a monthly price, such as a KMS key."""
     return _sum_lines([make_monthly_line(item, item, 1, _get_sampler(topology), topology.aws_region)])
 
 
