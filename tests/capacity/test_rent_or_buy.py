@@ -66,3 +66,8 @@ def test_the_bill_has_the_storage_of_the_backups():
     backed_up = cluster.update(cluster.name, backups={"url": "s3://acme/prod", "region": "us-east-1"})
     priced = backed_up.with_inputs(prices=[{"item": "backup-storage", "price": "7 USD/month"}])
     assert get_costs(priced).sum() - get_costs(cluster).sum() == pytest.approx(7)
+
+
+def test_a_copy_of_a_machine_has_the_price_of_its_row():
+    cluster = build_small_cluster().with_inputs(prices=[{"item": "worker-1", "price": "285 USD/month"}])
+    assert cluster.add_machine("spare", like="worker-1")["spare"].monthly_cost == 285

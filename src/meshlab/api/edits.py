@@ -19,7 +19,7 @@ from meshlab.api.edit_errors import adapt_problems
 from meshlab.api.spec_values import keep_spreads
 from meshlab.api.spec_values import to_yaml_value as to_yaml_value
 from meshlab.base.errors import Problem
-from meshlab.capacity.cost.offers import build_machine, find_offer
+from meshlab.capacity.cost.offers import build_machine, find_offer, find_own_price
 from meshlab.capacity.relocation import find_site, move_machine, needs_conversion, relocate
 from meshlab.model import InputError, Link, Machine, Site, Topology, UnknownComponent, Zone
 from meshlab.model.assumptions.gaps import get_gap_value, record_assumed_values
@@ -45,7 +45,7 @@ Entry = dict[str, Any]
 
 SETTINGS_SECTIONS = {"versions": "versions", "networks": "networks", "settings": "control-plane"}
 """Sections that are not components, by the name of their `Topology` attribute."""
-TABLE_KEYS = ("prices", "growth", "requirements", "forks", "facts", "offers")
+TABLE_KEYS = ("prices", "growth", "requirements", "forks", "facts", "offers", "invoices")
 _SECTIONS_WITHOUT_COMPONENTS = (
     "drawn",
     "left-out",
@@ -277,6 +277,8 @@ def add_machine(topology: Topology, name: str, like: Machine | None, fields: Ent
         raise InputError.single(context, f"the name is taken by a {topology[name].kind}", "choose another")
     fields = keep_spreads(fields, like)
     entry = copy.deepcopy(_find_entry(spec, like.name)) if like else {"role": "worker"}
+    if like and (usd := find_own_price(topology, like)) is not None:  # A price row names only the original.
+        entry["monthly-cost"] = usd
     # At a site of another provider, the template's hardware has to be converted.
     if like and needs_conversion(topology, like, place := _get_destination(topology, like, fields)):
         entry = _find_entry(to_spec(topology.with_component(relocate(topology, like, place))), like.name)

@@ -216,7 +216,14 @@ def _read_named_inputs(topology: Topology) -> dict[str, bytes]:
     """Return the tables and measurements that a spec names inside its own folder, which a copy of it needs too."""
     tables = topology.tables
     names = [name for entry in tables.usage for name in (*entry.files, entry.measured_on) if name]
-    for table in (tables.prices, tables.growth, tables.requirements, tables.forks, tables.facts):
+    for table in (
+        tables.prices,
+        tables.growth,
+        tables.requirements,
+        tables.forks,
+        tables.facts,
+        tables.invoices,
+    ):
         names += [table] if isinstance(table, str) else [item for item in table if isinstance(item, str)]
     folder = Path(topology.origin).parent
     inside = (name for name in names if not Path(name).is_absolute() and ".." not in Path(name).parts)

@@ -24,6 +24,7 @@ from meshlab.model.components.settings import UsageFiles
 from meshlab.model.hardware.instances import instance_type
 from meshlab.model.tables import loading as tables
 from meshlab.model.tables.clients import RowSelector, build_row_selector
+from meshlab.model.tables.invoices import parse_invoices
 from meshlab.model.tables.loading import RangeRow, WorkloadRowKey
 from meshlab.model.tables.validation import COLUMNS, REQUIRED_COLUMNS, is_exchange_rate
 
@@ -50,6 +51,7 @@ def with_inputs[T: Topology](
     prices: TableSource | None = None,
     growth: TableSource | None = None,
     requirements: TableSource | None = None,
+    invoices: TableSource | None = None,
     usage: UsageSource | None = None,
     prometheus: str | Prometheus | None = None,
     selector: str = "",
@@ -75,6 +77,10 @@ def with_inputs[T: Topology](
             table = _load_table(source, kind)
             tables.get_validated_rows(table, kind)
             stated_tables.append((kind, table))
+    if _is_provided(invoices):
+        table = _load_table(invoices, "invoices")
+        parse_invoices(table)
+        stated_tables.append(("invoices", table))
     if _is_provided(usage) or prometheus:
         from meshlab.capacity.usage.batches import add_batch, measure_batch, without_usage
         from meshlab.capacity.usage.series import Usage

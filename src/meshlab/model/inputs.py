@@ -109,6 +109,23 @@ class Measurement:
         return self.subject, self.resource, self.part, self.claim
 
 
+@dataclass(frozen=True)
+class Outcome:
+    """What the users of a chain got over some `days`, while it ran on these `machines`.
+
+    For the `quantity` ``errors``, `value` is the share of all requests that failed. For ``p99``, it is in milliseconds,
+    at the busiest times, which had `rate` requests per second (0: not measured). `median` is that of all samples.
+    """
+
+    subject: str
+    quantity: str
+    value: float
+    median: float
+    days: float
+    rate: float
+    machines: tuple[str, ...]
+
+
 @dataclass(frozen=True, repr=False)
 class SpecFile:
     """A spec file, with the text that it had when a design was loaded from it or saved to it."""
@@ -141,3 +158,4 @@ class Inputs:
     """The date that decides which forks are past; None for today. See `meshlab.model.health.forks`."""
     rates: tuple[Measurement, ...] = field(default=(), repr=False, compare=False)
     """The history of ``requests``, ``writes`` and ``traffic``, per second. Analyses read the rows of `tables`."""
+    outcomes: tuple[Outcome, ...] = ()

@@ -6,6 +6,7 @@ The base class `Result` displays `_answer` as the title (after any warning of `_
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from datetime import date
 from typing import TYPE_CHECKING
@@ -22,6 +23,7 @@ from meshlab.capacity.chains import (
     summarize_chains,
 )
 from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
+from meshlab.capacity.outcomes import check_outcomes
 from meshlab.capacity.usage.readings import list_request_notes
 from meshlab.model import Topology
 from meshlab.model.assumptions.platform_notes import list_shared_services
@@ -35,6 +37,10 @@ from meshlab.views.shortlist import SHARED_WORKLOAD
 if TYPE_CHECKING:
     import pandas as pd
 
+_OUTCOME_COLUMNS = {
+    "errors": ("failed_request_fraction", "measured_failed_fraction"),
+    "p99": ("p99_ms", "measured_p99_ms"),
+}
 _METHOD_NOTES = (
     "Load after a loss is the peak load of the bottleneck, after the worst loss that the chain must survive.",
     "Dates assume median growth.",
@@ -54,6 +60,7 @@ class Chains(Result):
     def __init__(self, design: Topology, day: date) -> None:
         self._design = resolve(design, day)
         self._rows = summarize_chains(design, day)
+        self._outcomes = [item for row in self._rows for item in check_outcomes(self._design.topology, row)]
 
     def _describe_caveat(self) -> str:
         names = [row.workload.name for row in self._rows]
@@ -74,6 +81,7 @@ class Chains(Result):
         spec, running = self._design.spec, self._design.topology
         planned = [workload for workload in self._design.planned if workload.is_blockchain]
         warnings = [
+            *(item.describe() for item in self._outcomes if item.is_outside),
             *list_replica_outages(spec, self._design.day),
             describe_unknown_storage(running),
             *list_request_notes(spec),
@@ -81,6 +89,7 @@ class Chains(Result):
             *(f"{chain.name} is left out until it starts on {chain.starts}" for chain in planned),
         ]
         notes: list[str] = [*as_warnings(f"{text}." for text in warnings if text)]
+        notes += [f"{item.describe()}." for item in self._outcomes if not item.is_outside]
         chains = [row.workload for row in self._rows]
         notes += describe_fork_doubts(spec, [chain.name for chain in chains])
         notes += mark_scope_notes(self._design.coverage)
@@ -100,8 +109,26 @@ class Chains(Result):
         If workloads share a Service, the column ``service`` names its main workload. That row includes the replicas
         and the cost of the others. If a client lacks a past fork, ``upgraded_downtime_min_per_year`` has the downtime
         once that is fixed.
+
+        With measured errors or p99, ``measured_failed_fraction`` and ``measured_p99_ms`` stand beside the predicted
+        ``failed_request_fraction`` and ``p99_ms``. ``input_to_correct`` is empty if both are within their range.
         """
-        return tabulate_chains(self._rows)
+        frame = tabulate_chains(self._rows)
+        if not self._outcomes:
+            return frame
+        for quantity, (predicted, measured) in _OUTCOME_COLUMNS.items():
+            items = {
+                item.outcome.subject: item for item in self._outcomes if item.outcome.quantity == quantity
+            }
+            frame[predicted] = [items[name].predicted if name in items else math.nan for name in frame.index]
+            frame[measured] = [
+                items[name].outcome.value if name in items else math.nan for name in frame.index
+            ]
+        outside = [item for item in self._outcomes if item.is_outside]
+        frame["input_to_correct"] = [
+            "; ".join(item.inputs for item in outside if item.outcome.subject == name) for name in frame.index
+        ]
+        return frame
 
     def dependencies(self) -> ChainDependencies:
         """Return the sites, connections, machines and clients whose loss alone stops a chain or fails its requests."""

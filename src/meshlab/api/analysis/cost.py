@@ -6,6 +6,7 @@ for which `_fold_rows` gives a noun to count them by.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import asdict, replace
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -26,6 +27,8 @@ from meshlab.api.result import (
 from meshlab.base.errors import LiveError
 from meshlab.capacity.cost import CostItem, monthly_cost
 from meshlab.capacity.cost.allocation import allocate_bill
+from meshlab.capacity.cost.bill import iter_bill_lines
+from meshlab.capacity.cost.invoices import InvoicedItem, check_invoices
 from meshlab.capacity.cost.price_notes import split_bill_notes
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.report import formatting
@@ -158,13 +161,17 @@ class Cost(Result):
             topology, samples=samples, seed=seed, live_prices=live_prices
         )
         warnings, assumptions = split_bill_notes(topology, live_prices)
-        self._notes = (*as_warnings((*notes, *warnings)), *assumptions)
+        sampler = PriceSampler(samples, seed, live_prices, topology=topology)
+        bill = (
+            replace(line, item=formatting.cost_item(line.item)) for line in iter_bill_lines(topology, sampler)
+        )
+        self._invoices = check_invoices(topology, bill, sampler)
+        surprises = (invoice.describe() for invoice in self._invoices if invoice.advice)
+        self._notes = (*as_warnings((*surprises, *notes, *warnings)), *assumptions)
         self._by = by
         self._shares: dict[str, _Share] = {}
         if by != "item":
-            self._shares = _divide_bill(
-                topology, by, PriceSampler(samples, seed, live_prices, topology=topology)
-            )
+            self._shares = _divide_bill(topology, by, sampler)
             if names := [name for name, share in self._shares.items() if share.is_at_least]:
                 self._notes += (
                     f"unknown or too low, for lack of a price or size: {format_name_list(names)}",
@@ -186,6 +193,7 @@ class Cost(Result):
             "total": asdict(self._total.monthly),
             "total_is_at_least": bool(self._total.missing),
             "not_in_it": list(self._total.missing),
+            "invoices": [asdict(invoice) for invoice in self._invoices],
             "notes": list(self._notes),
         }
 
@@ -204,6 +212,9 @@ class Cost(Result):
             title += f" ({total.low:,.0f} to {total.high:,.0f})"
         if count := len(self._total.missing):
             title += f", plus {formatting.counted(count, 'item')} without a price"
+        if self._invoices:
+            count = sum(bool(invoice.advice) for invoice in self._invoices)
+            title += f". Its invoices differ from that in {count} of {formatting.counted(len(self._invoices), 'item')}"
         return title
 
     @property
@@ -226,6 +237,9 @@ class Cost(Result):
         """Return the median and the 90 % interval of each item in USD per month; NaN without a price.
 
         By namespace or workload, return the cost of each and its part for volumes. These rows add up to the total.
+
+        With invoices, each item has its ``invoiced_usd_per_month``, and an ``input_to_correct`` if that is outside its
+        range. An invoiced item that covers several items of the bill, or none, gets a row of its own.
         """
         if self._shares:
             shares = ((name, usd, volumes_usd) for name, (usd, volumes_usd, _) in self._shares.items())
@@ -244,7 +258,26 @@ class Cost(Result):
                 )
             )
         numeric_columns = dict.fromkeys(("usd_per_month", "p05_usd_per_month", "p95_usd_per_month"), float)
-        return build_frame(rows, {"item": str, "quantity": float, "unit": str, **numeric_columns})
+        frame = build_frame(rows, {"item": str, "quantity": float, "unit": str, **numeric_columns})
+        if not self._invoices:
+            return frame
+        groups = self._group_invoices()
+        frame = frame.reindex(list(dict.fromkeys((*frame.index, *groups))))
+        invoices = [groups.get(name, ()) for name in frame.index]
+        frame["invoiced_usd_per_month"] = [
+            sum(item.usd_per_month for item in group) if group else math.nan for group in invoices
+        ]
+        frame["input_to_correct"] = [
+            "; ".join(dict.fromkeys(item.advice for item in group if item.advice)) for group in invoices
+        ]
+        return frame
+
+    def _group_invoices(self) -> dict[str, list[InvoicedItem]]:
+        """Return the invoiced items by the label of their row."""
+        groups: dict[str, list[InvoicedItem]] = {}
+        for invoice in self._invoices:
+            groups.setdefault(invoice.line or invoice.item, []).append(invoice)
+        return groups
 
     def _rank_items(self) -> list[CostItem]:
         return sorted(self._items, key=lambda item: (not item.missing, -item.monthly.mid))
@@ -292,7 +325,11 @@ class Cost(Result):
             ]
             for item in self._rank_items()
         ]
-        return build_text_frame(["item", "quantity", "USD per month (90 % range)"], rows)
+        frame = build_text_frame(["item", "quantity", "USD per month (90 % range)"], rows)
+        if self._invoices:
+            invoiced = self.to_frame()["invoiced_usd_per_month"].dropna().to_dict()
+            frame["invoiced"] = [_format_usd(invoiced[row[0]]) if row[0] in invoiced else "" for row in rows]
+        return frame
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw the items, largest first, on `ax` or on a new figure."""

@@ -34,6 +34,7 @@ class PlanningMethods(AnalysedDesign):
         prices: TableSource | None = None,
         growth: TableSource | None = None,
         requirements: TableSource | None = None,
+        invoices: TableSource | None = None,
         usage: UsageSource | None = None,
         prometheus: str | Prometheus | None = None,
         selector: str = "",
@@ -46,8 +47,8 @@ class PlanningMethods(AnalysedDesign):
 
         Parameters
         ----------
-        prices, growth, requirements
-            A CSV file, a DataFrame or a list of dicts.
+        prices, growth, requirements, invoices
+            A CSV file, a DataFrame or a list of dicts. Invoices have the columns ``month``, ``item`` and ``usd``.
         usage
             Prometheus range results (JSON), Grafana or plain CSV files, or DataFrames.
         prometheus, history
@@ -73,7 +74,9 @@ class PlanningMethods(AnalysedDesign):
         from meshlab.capacity.usage.readings import list_unused_columns
 
         history_s = arguments.parse_duration("history", history)
-        with_tables = with_inputs(self, prices=prices, growth=growth, requirements=requirements)
+        with_tables = with_inputs(
+            self, prices=prices, growth=growth, requirements=requirements, invoices=invoices
+        )
         cluster = with_inputs(
             with_tables, usage=usage, prometheus=prometheus, selector=selector, history=history_s
         )

@@ -187,4 +187,4 @@ def _describe_usage(topology: Topology) -> dict[tuple[str, ...], object]:
     for _, table in topology.inputs.tables:
         if table.file == RATES_TABLE:
             facts |= {(row["workload"], row["quantity"]): row["mid"] for row in table.rows}
-    return facts
+    return facts | {(outcome.subject, outcome.quantity): outcome for outcome in topology.inputs.outcomes}

@@ -62,6 +62,12 @@ def find_machine_offer(topology: Topology, machine: Machine) -> Offer | None:
     return next((offer for offer in offers if offer.name == machine.offer), None)
 
 
+def find_own_price(topology: Topology, machine: Machine) -> float | None:
+    """Return the USD per month that the user's prices, or else the spec, state for this very machine."""
+    row = load_prices(topology).get(machine.name)
+    return round(row.mid * HOURS_PER_MONTH, 2) if row and row.origin else machine.monthly_cost
+
+
 def find_purchase_cost(topology: Topology, machine: Machine) -> float | None:
     """Return the USD for which a machine is bought; None if it is rented. Without a price, it has its offer's."""
     if machine.purchase_cost is not None or machine.monthly_cost is not None:
@@ -124,10 +130,8 @@ def _copy_servers(topology: Topology, site: str) -> list[Offer]:
     """Return an offer for each distinct size, price and type among a site's workers, or else its other machines."""
     machines = [machine for machine in topology.machines_in(site) if not machine.host]
     workers = [machine for machine in machines if machine.role == "worker"]
-    prices = load_prices(topology)
     kinds: dict[tuple[Offer, str], Offer] = {}
     for machine in workers or machines:
-        own_row = prices.get(machine.name)
         offer = Offer(
             name="",
             sites=(site,),
@@ -135,7 +139,7 @@ def _copy_servers(topology: Topology, site: str) -> list[Offer]:
             memory=machine.memory,
             storage=tuple(disk.size for disk in machine.disks if not disk.system),
             network_rate=machine.network_rate,
-            monthly_cost=round(own_row.mid * HOURS_PER_MONTH, 2) if own_row else machine.monthly_cost,
+            monthly_cost=find_own_price(topology, machine),
             purchase_cost=machine.purchase_cost,
         )
         named = replace(offer, name=f"like-{machine.name}", like=machine.name)

@@ -46,6 +46,7 @@ class UsageBatch:
         """What the batch measures. A later batch overrides it key by key."""
         inputs = _rename_subjects(self.inputs, self.renamed)
         rates = {(row["workload"], row["quantity"]) for _, table in inputs.tables for row in table.rows}
+        rates |= {(outcome.subject, outcome.quantity) for outcome in inputs.outcomes}
         return {*rates, *(measurement.key for measurement in inputs.measurements)}
 
 
@@ -84,6 +85,9 @@ def add_batch[T: Topology](topology: T, batch: UsageBatch) -> T:
         tables=(*old.tables, *new.tables),
         measurements=tuple(measurements.values()),
         rates=tuple({rate.key: rate for rate in (*old.rates, *new.rates)}.values()),
+        outcomes=tuple(
+            {(item.subject, item.quantity): item for item in (*old.outcomes, *new.outcomes)}.values()
+        ),
         notes=tuple(dict.fromkeys((*old.notes, *new.notes))),
         batches=(*old.batches, batch),
     )
@@ -93,7 +97,9 @@ def add_batch[T: Topology](topology: T, batch: UsageBatch) -> T:
 def without_usage[T: Topology](topology: T) -> T:
     """Return the topology without anything that was derived from series."""
     tables = tuple((kind, table) for kind, table in topology.inputs.tables if table.file != RATES_TABLE)
-    inputs = replace(topology.inputs, tables=tables, measurements=(), rates=(), notes=(), batches=())
+    inputs = replace(
+        topology.inputs, tables=tables, measurements=(), rates=(), outcomes=(), notes=(), batches=()
+    )
     return replace(topology, inputs=inputs)
 
 
@@ -123,7 +129,15 @@ def _rename_subjects(inputs: Inputs, names: Mapping[str, str]) -> Inputs:
         for kind, table in inputs.tables
     )
     rates = tuple(replace(rate, subject=names.get(rate.subject, rate.subject)) for rate in inputs.rates)
-    return replace(inputs, measurements=measurements, tables=tables, rates=rates)
+    outcomes = tuple(
+        replace(
+            outcome,
+            subject=names.get(outcome.subject, outcome.subject),
+            machines=tuple(names.get(name, name) for name in outcome.machines),
+        )
+        for outcome in inputs.outcomes
+    )
+    return replace(inputs, measurements=measurements, tables=tables, rates=rates, outcomes=outcomes)
 
 
 def _rename_rows(table: CsvTable, names: Mapping[str, str]) -> CsvTable:

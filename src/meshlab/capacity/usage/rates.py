@@ -1,6 +1,7 @@
 """Turn measured request rates, disk writes and network traffic into rows of the growth table.
 
 Capacity, cost and recovery then read them like any other row, in place of the bundled estimates.
+A chain's errors and p99 become outcomes, which change no prediction.
 """
 
 from __future__ import annotations
@@ -31,11 +32,11 @@ from meshlab.capacity.usage.request_units import (
 )
 from meshlab.capacity.usage.sample import SAMPLE_USAGE_FILE
 from meshlab.capacity.usage.sampling import get_last_sample_date
-from meshlab.capacity.usage.series import Series
+from meshlab.capacity.usage.series import P99_PATTERN, Series, parse_milliseconds
 from meshlab.capacity.usage.trend import fit_load_trend
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.hardware.disks import find_volume_disk
-from meshlab.model.inputs import Inputs, Measurement
+from meshlab.model.inputs import Inputs, Measurement, Outcome
 from meshlab.model.network.internet import get_internet_routes
 from meshlab.model.scheduling import place
 from meshlab.model.tables.validation import COLUMNS, UNIT_SCALE, get_conversion_factor
@@ -53,14 +54,18 @@ _RATE_PATTERNS = {
     "traffic": r"\b(traffic|transmit(ted)?|egress|sent)\b",
 }
 _UNIT_PATTERN = re.compile(r"(?i)\b([kmgt]?i?b(?:ytes)?(?: ?/ ?| per )\w+|[kmg]?bps|[kmg]?bit/s)")
-_NOT_ALL_REQUESTS_PATTERN = re.compile(r"(?i)\b(errors?|failed|failures?|rejected|[45]xx|limit|max)\b")
+_ERRORS_PATTERN = re.compile(r"(?i)\b(errors?|failed|failures?|5xx)\b")
+_NOT_ALL_REQUESTS_PATTERN = re.compile(r"(?i)\b(rejected|4xx|limit|max)\b")
+_RESOURCE_PATTERN = re.compile(r"\b(cpu|cores|mem(ory)?|disk)\b")
+_OUTCOMES = ("errors", "p99")
+_BUSY_QUANTILE = 0.75
 _COUNT_PATTERN = re.compile(r"(?i)\b(total|count|cumulative|increase|daily|hourly|weekly|monthly)\b")
 _DAY_S = 86_400
 _WEEK_S = 7 * _DAY_S
 
 
 def _find_quantity(series: Series) -> str:
-    """Return ``requests``, ``writes`` or ``traffic``; empty for any other series."""
+    """Return ``requests``, ``errors``, ``p99``, ``writes`` or ``traffic``; empty for any other series."""
     if series.name in COUNTERS:
         return COUNTERS[series.name]
     text = f"{series.name} {series.unit}".lower().replace("_", " ")
@@ -68,7 +73,13 @@ def _find_quantity(series: Series) -> str:
         return next(
             (quantity for quantity, pattern in _RATE_PATTERNS.items() if re.search(pattern, text)), ""
         )
-    return "requests" if names_requests(text) and series.unit not in ("bytes", "cores", "share") else ""
+    if series.unit in ("bytes", "cores"):
+        return ""
+    if P99_PATTERN.search(text) and not _RESOURCE_PATTERN.search(text):
+        return "p99"
+    if _ERRORS_PATTERN.search(text) and (series.unit == "share" or names_requests(text)):
+        return "errors"
+    return "requests" if names_requests(text) and series.unit != "share" else ""
 
 
 def _find_request_unit(series: Series) -> RequestUnit:
@@ -87,13 +98,20 @@ def _find_request_unit(series: Series) -> RequestUnit:
 
 
 def _convert_to_rate(series: Series, quantity: str) -> Samples:
-    """Return requests or bytes per second."""
+    """Return requests or bytes per second. A p99 is in milliseconds, and a share of errors stays one."""
     if series.name in COUNTERS:
         rates = np.diff(series.values) / np.diff(series.times)
         if not (rates >= 0).any():
             raise UnusableSeriesError("a counter needs at least two samples")
         return series.times[1:][rates >= 0], rates[rates >= 0]  # A negative rate is a counter reset.
-    if quantity == "requests":
+    if quantity == "p99":
+        factor = parse_milliseconds(series.unit or re.findall(r"[a-z]+", series.name.lower())[-1])
+        if factor is None:
+            raise UnusableSeriesError("its unit is unclear; end its name with (ms) or (s)")
+        return series.times, series.values * factor
+    if series.unit == "share":
+        return series.times, series.values
+    if quantity in ("requests", "errors"):
         scale, period_s = _find_request_unit(series)
         return series.times, series.values * (scale or 1.0) / (period_s or 1.0)
     unit = _UNIT_PATTERN.findall(f"{series.unit} {series.name.replace('_', ' ')}")[0]
@@ -121,9 +139,12 @@ def read_rates(topology: Topology, all_series: Iterable[Series]) -> tuple[list[S
             unused.setdefault(str(reason), []).append(series)
     rows = [row | {"source": _cite(rates[0])} for row in reader.iter_rows()]
     table = table_from_rows(RATES_TABLE, enumerate(rows, 1), COLUMNS["growth"]) if rows else None
+    outcomes = tuple(reader.iter_outcomes())
     notes = [format_unused_note(reason, series) for reason, series in unused.items()]
     tables = (("growth", table),) if table else ()
-    return others, Inputs(tables, notes=(*notes, *reader.notes), rates=tuple(reader.iter_histories()))
+    return others, Inputs(
+        tables, notes=(*notes, *reader.notes), rates=tuple(reader.iter_histories()), outcomes=outcomes
+    )
 
 
 def _cite(series: Series) -> str:
@@ -150,7 +171,9 @@ class _RateReader:
         """Record a series, or raise `UnusableSeriesError`."""
         quantity = _find_quantity(series)
         component = self._matcher.find_component(series)
-        if quantity == "requests" and not (isinstance(component, Workload) and component.is_blockchain):
+        if quantity in ("requests", *_OUTCOMES) and not (
+            isinstance(component, Workload) and component.is_blockchain
+        ):
             raise UnusableSeriesError("only the requests to a chain are forecast")
         if not isinstance(component, Machine | Workload):
             raise UnusableSeriesError("it names no machine or workload of the spec")
@@ -166,6 +189,8 @@ class _RateReader:
     def iter_histories(self) -> Iterator[Measurement]:
         """Yield the total of each component's series of one quantity."""
         for (name, quantity), rates in self._rates.items():
+            if quantity in _OUTCOMES:
+                continue
             (times, values), _ = self._sum_series(name, quantity)
             plotted_times, plotted_values = thin_history(times, values)
             yield Measurement(
@@ -183,6 +208,35 @@ class _RateReader:
                 values=plotted_values,
                 is_synthetic=Path(rates[0].series.file).name == SAMPLE_USAGE_FILE,
                 columns=tuple(str(rate.series) for rate in rates),
+            )
+
+    def iter_outcomes(self) -> Iterator[Outcome]:
+        """Yield the errors and the p99 of each chain. Several counts add up; of other series, the worst counts."""
+        for name, quantity in (key for key in self._rates if key[1] in _OUTCOMES):
+            rates = self._rates[name, quantity]
+            # A count is more exact than a share, and the two cannot be added.
+            counts = [rate for rate in rates if quantity == "errors" and rate.series.unit != "share"]
+            rates = counts or rates
+            step = find_common_step([rate.series for rate in rates])
+            times, values = reduce_by_time(
+                [rate.samples for rate in rates], np.add if counts else np.maximum, step
+            )
+            requests = np.zeros(len(times))
+            if (name, "requests") in self._rates:
+                requests = np.interp(times, *self._sum_series(name, "requests")[0])
+            if counts:
+                if not requests.any():
+                    reason = "errors need the chain's requests beside them, or else the unit %"
+                    self.notes.append(format_unused_note(reason, [rate.series for rate in rates]))
+                    continue
+                values = np.minimum(values / np.where(requests, requests, np.inf), 1.0)
+            is_busy = requests >= np.quantile(requests, _BUSY_QUANTILE)
+            weights = requests if requests.any() else None
+            value = np.median(values[is_busy]) if quantity == "p99" else np.average(values, weights=weights)
+            days, rate = np.ptp(times) / _DAY_S, np.median(requests[is_busy])
+            machines = self._topology.workload(name).machines
+            yield Outcome(
+                name, quantity, float(value), float(np.median(values)), float(days), float(rate), machines
             )
 
     def iter_rows(self) -> Iterator[dict[str, str]]:

@@ -46,6 +46,7 @@ def describe_readings(topology: Topology) -> list[str]:
         for file, count in counts.items()
         if count > _MAX_LISTED
     ]
+    lines += [f"the measured {item.quantity} of {item.subject} (see .chains())" for item in inputs.outcomes]
     unused = [note for batch in inputs.batches for note in list_unused_columns(batch)]
     return [*lines, *dict.fromkeys([*unused[:_MAX_LISTED], *list_request_notes(topology)])]
 

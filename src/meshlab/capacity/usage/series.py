@@ -74,6 +74,8 @@ _AMOUNT_PATTERN = re.compile(
 )
 """A number with an optional unit, such as ``1,024.5 GiB``, but not an address such as ``10.0.0.1:9100``."""
 _BYTE_RATE = "MB/s"
+P99_PATTERN = re.compile(r"(?i)(?<![a-z0-9])(p99|99th)(?![0-9.])")
+_MILLISECONDS = {"ms": 1.0, "milliseconds": 1.0, "s": 1e3, "sec": 1e3, "seconds": 1e3}
 _MISTYPED_DAY_S = 12 * 3600.0
 # Unit spelling -> (factor, base unit). A share is a fraction of the capacity.
 _UNITS = {
@@ -345,6 +347,8 @@ class _TableReader:
             try:
                 if request_unit:
                     value, cell_unit = parse_requests(cell, row["unit"], request_unit, decimal)
+                elif P99_PATTERN.search(name) and (duration := _parse_duration(cell, row["unit"], decimal)):
+                    value, cell_unit = duration
                 else:
                     value, cell_unit = _parse_value(cell, row["unit"] or header_unit, decimal)
                 unit = unit or cell_unit
@@ -472,6 +476,18 @@ def _parse_byte_rate(text: str) -> tuple[float, str] | None:
         return bit_rate / 8, _BYTE_RATE
     factor = get_conversion_factor(text, _BYTE_RATE)
     return (factor, _BYTE_RATE) if factor else None
+
+
+def parse_milliseconds(unit: str) -> float | None:
+    """Return the milliseconds in a unit of latency; None for any other unit."""
+    return _MILLISECONDS.get(unit.lower())
+
+
+def _parse_duration(text: str, row_unit: str, decimal: str) -> tuple[float, str] | None:
+    """Return a cell's milliseconds and that unit; None unless the cell or its row states a unit of time."""
+    value, unit = cells.parse_amount(text, decimal)
+    factor = parse_milliseconds(unit or row_unit)
+    return (value * factor, "ms") if factor and value >= 0 else None
 
 
 def _parse_value(text: str, default_unit: str, decimal: str) -> tuple[float, str]:

@@ -166,6 +166,7 @@ class Tables:
     usage: tuple[UsageFiles, ...] = ()
     facts: str | tuple[str | Labels, ...] = ()
     offers: str | tuple[str | Offer, ...] = ()
+    invoices: str | tuple[str | Labels, ...] = ()
 
 
 @dataclass(frozen=True)

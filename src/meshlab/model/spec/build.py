@@ -53,7 +53,14 @@ def topology_from_spec(spec: schema.Spec, origin: str = "") -> Topology:
         left_out=spec.left_out,
         origin=origin,
         tables=components.Tables(
-            spec.prices, spec.growth, spec.requirements, spec.forks, usage, spec.facts, _build_offers(spec)
+            spec.prices,
+            spec.growth,
+            spec.requirements,
+            spec.forks,
+            usage,
+            spec.facts,
+            _build_offers(spec),
+            spec.invoices,
         ),
         profiles=profiles,
         patches=spec.patches,

@@ -22,7 +22,18 @@ __all__ = ["data_file", "load", "parse", "reference"]
 
 _FREE_TEXT_KEYS = frozenset(
     {"source", "gaps", "reason", "label", "blocked", "inferred-from", "left-out"}
-    | {"patches", "profiles", "prices", "growth", "requirements", "forks", "facts", "usage", "offers"}
+    | {
+        "patches",
+        "profiles",
+        "prices",
+        "growth",
+        "requirements",
+        "forks",
+        "facts",
+        "usage",
+        "offers",
+        "invoices",
+    }
 )
 
 

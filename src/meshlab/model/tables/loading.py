@@ -137,7 +137,8 @@ def list_table_entries(topology: Topology, kind: str) -> list[Path | Labels | Of
     items = [stated] if stated and isinstance(stated, str) else stated
     spec_path = Path(topology.origin)
     entries = [spec_path.parent / item if isinstance(item, str) else item for item in items]
-    if any(isinstance(entry, Path) for entry in entries):
+    # Like measurements, invoices count only if they are named.
+    if kind == "invoices" or any(isinstance(entry, Path) for entry in entries):
         return entries
     return [*_find_files_beside(spec_path, kind), *entries]
 

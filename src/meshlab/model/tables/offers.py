@@ -108,10 +108,10 @@ def _parse_cell(table: CsvTable, column: str, text: str, sites: tuple[str, ...])
         case "storage":
             return [parse_size(size) for size in split_disks(text)]
         case "currency":
-            return _require_usd(text)
+            return require_usd(text)
         case "monthly-cost" | "setup-cost" | "purchase-cost":
             amount, unit = parse_quantity(text)
-            _require_usd(unit)
+            require_usd(unit)
             return amount
         case _:
             number, unit = parse_quantity(text)
@@ -131,7 +131,8 @@ def _find_price_mark(table: CsvTable) -> str:
     return cells.detect_decimal_mark(prices) or ("" if table.separator == ";" else table.decimal)
 
 
-def _require_usd(unit: str) -> None:
+def require_usd(unit: str) -> None:
+    """Raise `ValueError` unless a unit is empty, USD, or USD per month."""
     currency = _PER_MONTH_PATTERN.sub("", "".join(unit.lower().split()))
     if not _USD_PATTERN.fullmatch(currency):
         raise ValueError(f"{unit[:60]!r} is not supported; convert the price to USD, and a rent to one month")

@@ -73,6 +73,12 @@ COLUMNS: dict[str, Columns] = {
         "delivery": ("delivery-time", "lead-time"),
         "currency": (),
     },
+    "invoices": {
+        "month": ("date", "period"),
+        "item": ("name",),
+        "usd": ("amount", "cost"),
+        "currency": (),
+    },
     "prices": {
         "item": ("name", "instance-type"),
         "region": (),
@@ -109,6 +115,7 @@ REQUIRED_COLUMNS = {
     "growth": ("workload", "quantity", "mid"),
     "requirements": ("workload", "quantity"),
     "offers": ("name", "cores", "memory", "storage", "monthly-cost"),
+    "invoices": ("month", "item", "usd"),
     "forks": ("chain", "network", "fork", "date", "client", "minimum"),
     "versions": ("what", "needs"),
     "facts": ("checked",),

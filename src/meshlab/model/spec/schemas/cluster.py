@@ -409,9 +409,10 @@ class Spec(SpecModel):
     requirements: Table = Field((), description="Your resource requirements, in the same forms.")
     forks: Table = Field((), description="Your chain forks and minimum client versions, in the same forms.")
     facts: Table = Field((), description="Your dated versions, forks and prices, in the same forms.")
+    invoices: Table = Field((), description="What you were charged (month, item, usd), in the same forms.")
     offers: Offers = Field(
         (),
-        description="Servers that you can rent: a CSV file, or a list of offers and files.",
+        description="Servers that you can rent or buy: a CSV file, or a list of offers and files.",
         json_schema_extra={"type": ["array", "string"]},
     )
     profiles: tuple[ProfileSpec, ...] = Field(
