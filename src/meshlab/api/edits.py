@@ -276,7 +276,7 @@ def add_machine(topology: Topology, name: str, like: Machine | None, fields: Ent
     if str(name) in topology:
         raise InputError.single(context, f"the name is taken by a {topology[name].kind}", "choose another")
     fields = keep_spreads(fields, like)
-    entry = copy.deepcopy(_find_entry(spec, like.name)) if like else {"role": "worker"}
+    entry: Entry = copy.deepcopy(_find_entry(spec, like.name)) if like else {"role": "worker"}
     if like and (usd := find_own_price(topology, like)) is not None:  # A price row names only the original.
         entry["monthly-cost"] = usd
     # At a site of another provider, the template's hardware has to be converted.

@@ -6,6 +6,7 @@ from collections import defaultdict
 from datetime import date
 
 from meshlab.base.errors import InputError
+from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.base.parsing import cells
 from meshlab.base.parsing.table import CsvTable, TableRow, raise_problems
 from meshlab.model.tables.loading import load_user_tables
@@ -43,7 +44,7 @@ def parse_invoices(table: CsvTable) -> dict[str, Charges]:
         try:
             usd = _parse_usd(table, row)
             month = cells.parse_written_date(row["month"], dayfirst).date().replace(day=1)
-            item = " ".join(row["item"].split())
+            item = sanitize_text(row["item"], single_line=True)
             invoices[spellings.setdefault(item.lower(), item)][month] += usd
         except ValueError as error:
             problems.append(table.problem(row, str(error)))
