@@ -73,7 +73,8 @@ def test_the_bill_of_two_racks_matches_arithmetic():
     control_plane = 3 * (300 + 100 * 0.1 + 500 * 0.005 + 50 * 0.04 + 730.5 * 0.005)
     traffic = bill.filter(regex="between zones|out of the region").sum()
     assert 0 < traffic < 10
-    assert bill.sum() - traffic == pytest.approx(racks + control_plane + 250)
+    kms_keys = 2
+    assert bill.sum() - traffic == pytest.approx(racks + control_plane + kms_keys + 250)
     assert set(cluster["worker-firewall"].machines) == {"eth-fra", "eth-ams", "tron-fra", "tron-ams"}
 
 

@@ -45,9 +45,11 @@ class CheckedOutcome:
         text = f"The measured {noun} of {outcome.subject}, {self.format(outcome.value)},"
         if math.isnan(self.predicted):
             return f"{text} has no prediction"
-        side = "above" if outcome.value > self.high else "below" if self.is_outside else "within"
-        text += f" is {side} the predicted {self.format(self.low)} to {self.format(self.high)}"
-        return f"{text}: correct {self.inputs}" if self.is_outside else text
+        expected = f"the predicted {self.format(self.low)} to {self.format(self.high)}"
+        if not self.is_outside:
+            return f"{text} is within {expected}"
+        side = "above" if outcome.value > self.high else "below"
+        return f"{text} is {side} {expected}: correct {self.inputs}"
 
 
 def check_outcomes(topology: Topology, chain: ChainSummary) -> list[CheckedOutcome]:

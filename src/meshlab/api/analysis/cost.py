@@ -28,7 +28,7 @@ from meshlab.base.errors import LiveError
 from meshlab.capacity.cost import CostItem, monthly_cost
 from meshlab.capacity.cost.allocation import allocate_bill
 from meshlab.capacity.cost.bill import iter_bill_lines
-from meshlab.capacity.cost.invoices import InvoicedItem, check_invoices
+from meshlab.capacity.cost.invoices import check_invoices
 from meshlab.capacity.cost.price_notes import split_bill_notes
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.report import formatting
@@ -259,25 +259,23 @@ class Cost(Result):
             )
         numeric_columns = dict.fromkeys(("usd_per_month", "p05_usd_per_month", "p95_usd_per_month"), float)
         frame = build_frame(rows, {"item": str, "quantity": float, "unit": str, **numeric_columns})
-        if not self._invoices:
-            return frame
-        groups = self._group_invoices()
-        frame = frame.reindex(list(dict.fromkeys((*frame.index, *groups))))
-        invoices = [groups.get(name, ()) for name in frame.index]
-        frame["invoiced_usd_per_month"] = [
-            sum(item.usd_per_month for item in group) if group else math.nan for group in invoices
-        ]
-        frame["input_to_correct"] = [
-            "; ".join(dict.fromkeys(item.advice for item in group if item.advice)) for group in invoices
-        ]
-        return frame
+        return self._add_invoices(frame) if self._invoices else frame
 
-    def _group_invoices(self) -> dict[str, list[InvoicedItem]]:
-        """Return the invoiced items by the label of their row."""
-        groups: dict[str, list[InvoicedItem]] = {}
+    def _add_invoices(self, frame: pd.DataFrame) -> pd.DataFrame:
+        amounts: dict[str, float] = {}
+        advice: dict[str, list[str]] = {}
         for invoice in self._invoices:
-            groups.setdefault(invoice.line or invoice.item, []).append(invoice)
-        return groups
+            label = invoice.line or invoice.item
+            amounts[label] = amounts.get(label, 0.0) + invoice.usd_per_month
+            if invoice.advice:
+                advice.setdefault(label, []).append(invoice.advice)
+        # A label of the bill can repeat, so the rows are added one by one instead of by `reindex`.
+        for label in amounts:
+            if label not in frame.index:
+                frame.loc[label, "unit"] = ""
+        frame["invoiced_usd_per_month"] = [amounts.get(label, math.nan) for label in frame.index]
+        frame["input_to_correct"] = ["; ".join(dict.fromkeys(advice.get(label, ()))) for label in frame.index]
+        return frame
 
     def _rank_items(self) -> list[CostItem]:
         return sorted(self._items, key=lambda item: (not item.missing, -item.monthly.mid))

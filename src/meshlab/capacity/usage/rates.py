@@ -233,10 +233,14 @@ class _RateReader:
             is_busy = requests >= np.quantile(requests, _BUSY_QUANTILE)
             weights = requests if requests.any() else None
             value = np.median(values[is_busy]) if quantity == "p99" else np.average(values, weights=weights)
-            days, rate = np.ptp(times) / _DAY_S, np.median(requests[is_busy])
-            machines = self._topology.workload(name).machines
             yield Outcome(
-                name, quantity, float(value), float(np.median(values)), float(days), float(rate), machines
+                subject=name,
+                quantity=quantity,
+                value=float(value),
+                median=float(np.median(values)),
+                days=float(np.ptp(times)) / _DAY_S,
+                rate=float(np.median(requests[is_busy])),
+                machines=self._topology.workload(name).machines,
             )
 
     def iter_rows(self) -> Iterator[dict[str, str]]:
