@@ -174,7 +174,7 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
         budget
             USD per month. The plan says when the bill exceeds it.
         against
-            Other designs to compare with, by label.
+            Other designs to compare with, by label. With only one, page 1 is the decision to move to it.
         comparison
             A result of `explore` to include.
         samples, seed

@@ -95,6 +95,7 @@ def _is_new(finding: Finding, before: EvaluatedDesign, after: EvaluatedDesign) -
     Case                                                    New  Reason
     ======================================================  ===  ==========================================
     It is only information, or the base has it unchanged    no
+    It lacks an input of servers that are newly ordered     no   An offer does not have every detail
     The base has no finding of its rule that is as severe   yes
     It names a component that none of those names           yes  Except an added machine, in a warning
     It is a warning that names an added machine             no   Else it would block every new worker
@@ -107,9 +108,13 @@ def _is_new(finding: Finding, before: EvaluatedDesign, after: EvaluatedDesign) -
     old, new = _list_as_severe(finding, before), _list_as_severe(finding, after)
     if finding.severity == "info" or finding in old:
         return False
+    known = {name for other in old for name in other.components}
+    machines = [m for m in after.topology.machines if m.name in finding.components and m.name not in known]
+    are_ordered = bool(machines) and all(m.offer and m.name not in before.topology for m in machines)
+    if finding.severity == "warning" and finding.lacks_input and are_ordered:
+        return False
     if not old:
         return True
-    known = {name for other in old for name in other.components}
     exempt = set()
     if finding.severity == "warning":
         exempt = _find_added_machines(before.topology, after.topology).intersection(finding.components)

@@ -18,11 +18,10 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.api.analysis.designs import Comparison
 from meshlab.api.analysis.frontier import build_design_frame, summarize_replicas
+from meshlab.api.analysis.path import SearchPaths
 from meshlab.api.result import SHOWN, as_warnings, build_text_frame, finish_plot, format_name_list
 from meshlab.base.messages.sanitize import format_count
 from meshlab.base.messages.warning_note import WarningNote
-from meshlab.capacity.cost.hardware import estimate_purchase
-from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore import Exploration
 from meshlab.capacity.explore.chain_servers import list_errors
 from meshlab.capacity.explore.chains.choice import SETTLED, describe_rule
@@ -77,6 +76,7 @@ class DesignSearch(Comparison):
         self._samples = samples
         self._baseline_samples = baseline_samples
         self._seed = seed
+        self._paths = SearchPaths(search, seed)
         certainty = search.certainty
         self.next_step = search.steps[0].name if search.steps else None
         self.win_share = certainty.wins if certainty else None
@@ -95,6 +95,36 @@ class DesignSearch(Comparison):
     def _list_topologies(self) -> dict[str, Topology]:
         return {name: design.topology for name, design in self._search.designs.items()}
 
+    def design(self, name: str | None, stage: int | None = None) -> Any:
+        """Return a design as a `Cluster`, or the cluster after a `stage` of its `path`.
+
+        Its `save` replaces the file of the explored one.
+
+        Raises
+        ------
+        InputError
+            The name is None, as `recommended` is when no design meets the limits, or the path has no such stage.
+        UnknownComponent
+            No design has this name.
+        """
+        if stage is None:
+            return super().design(name)
+        return self._to_cluster(self._paths.select_stage(self._check_name(name), stage))
+
+    def path(self, name: str | None) -> pd.DataFrame:
+        """Return the stages from the current cluster to a design, numbered from 1. `design` gives each as a cluster.
+
+        ``change`` names every edit of a stage, and ``duration_days`` is its delivery and sync. ``usd_per_month`` is its
+        bill. ``usd_once`` is its setup fees and purchases, and the old servers' cost during the sync. ``problems`` has
+        what `Cluster.check` newly reports against the stage before, as for a design with less redundancy.
+
+        Raises
+        ------
+        InputError, UnknownComponent
+            As for `design`.
+        """
+        return self._paths.build_frame(self._check_name(name))
+
     def frontier(self) -> pd.DataFrame:
         """Return the designs that no other beats in bill, failed requests and p99, the cheapest first.
 
@@ -102,8 +132,11 @@ class DesignSearch(Comparison):
         chain and group of users, and each group has columns too. A design that is much faster for a group is listed.
         With a promise, only the designs that keep it are listed, if any does. A design that misses a requirement of the
         recommendation beats only other such designs. ``n_plus_one`` is missing where a load is unknown.
+
+        ``usd_once`` is the price of the design's `path`, and ``payback_months`` is when its lower bill has made up for
+        that. It is infinite if the design saves nothing, and NaN if it lacks other prices than the current one.
         """
-        return build_design_frame(self._search.frontier, self._search.today)
+        return self._paths.add_prices(build_design_frame(self._search.frontier, self._search.today))
 
     def steps(self) -> pd.DataFrame:
         """Return the best changes of one step, by failed requests saved for each dollar. Pass a name to `design`."""
@@ -339,9 +372,7 @@ class DesignSearch(Comparison):
     def _format_price(self, design: ScoredDesign) -> str:
         today = self._search.today
         text = f"{round(design.usd_per_month - today.usd_per_month):+,} USD per month"
-        once_usd = estimate_purchase(
-            today.topology, design.topology, PriceSampler(1, 0, topology=today.topology)
-        )
+        once_usd = self._paths.get_move(design.name).usd_once
         return f"{text}, {once_usd:,.0f} USD once" if once_usd else text
 
     def _iter_assumptions(self) -> Iterator[str]:

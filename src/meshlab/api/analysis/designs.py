@@ -93,6 +93,9 @@ class Comparison(Result):
         UnknownComponent
             No design has this name.
         """
+        return self._to_cluster(self._list_topologies()[self._check_name(name)])
+
+    def _check_name(self, name: str | None) -> str:
         topologies = self._list_topologies()
         if name is None:
             raise InputError.single(
@@ -100,7 +103,7 @@ class Comparison(Result):
             )
         if not isinstance(name, str) or name not in topologies:
             raise UnknownComponent(str(name), topologies, "design")
-        return self._to_cluster(topologies[name])
+        return name
 
     def changes(self, name: str | None) -> pd.Series:
         """Return the machines of a design that are ``new`` or ``changed``, as colours for `Cluster.plot`."""

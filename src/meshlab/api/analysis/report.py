@@ -9,12 +9,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
+from meshlab.api.analysis.path import build_decision
 from meshlab.api.comparison import DesignComparison, compare
 from meshlab.api.orders import build_ledger_frame
 from meshlab.api.result import Result, Table, build_frame, fits_repr
 from meshlab.base.environment.manual import resolve_references
 from meshlab.base.messages.warning_note import WarningNote
 from meshlab.base.reporting.html import keep_dates_whole, render
+from meshlab.capacity.evaluated_design import Conditions
 from meshlab.capacity.explore import Exploration
 from meshlab.capacity.progress import Progress
 from meshlab.capacity.report import Signature, capacity_plan, compute_answers, document, formatting
@@ -34,7 +36,7 @@ class CapacityReport(Result):
     """The orders, the bill, the main risks and a verdict per question. Returned by `Cluster.report`.
 
     `horizon` is in seconds, `growth` multiplies all growth rates, and `load` is in requests per second.
-    `against` holds other designs to compare with, by label.
+    `against` holds other designs to compare with, by label. With only one, the plan opens with the move to it.
 
     Attributes
     ----------
@@ -94,6 +96,18 @@ class CapacityReport(Result):
                 budget=arguments.check_budget(budget),
                 progress=progress,
             )
+            decision = None
+            if len(self._against) == 1:
+                [(label, chosen)] = self._against.items()
+                conditions = Conditions(horizon, growth, load, samples=samples, seed=seed)
+                decision = build_decision(
+                    topology,
+                    chosen,
+                    label=label,
+                    conditions=conditions,
+                    day=results.day,
+                    budget=results.schedule.budget,
+                )
             if self.files:
                 self.pages = write_plans(
                     results,
@@ -101,13 +115,14 @@ class CapacityReport(Result):
                     design=spec_name,
                     exploration=exploration,
                     comparison=self._tabulate_comparison(),
+                    decision=decision,
                     signed=signature,
                     overwrite=overwrite,
                     progress=progress,
                 )
                 self._report = self.pages[0].report
             else:
-                self._report = capacity_plan(results, exploration=exploration)
+                self._report = capacity_plan(results, exploration=exploration, decision=decision)
         self.sizing = results.sizing
         self.schedule = results.schedule
         self.group_promises = results.promises

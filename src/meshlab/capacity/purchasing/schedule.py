@@ -21,7 +21,7 @@ from meshlab.base.messages.warning_note import WarningNote
 from meshlab.capacity.cost.bill import compute_monthly_total, iter_bill_lines
 from meshlab.capacity.cost.hardware import is_bare_metal
 from meshlab.capacity.cost.line import HOURS_PER_MONTH
-from meshlab.capacity.cost.offers import find_machine_offer, is_rented
+from meshlab.capacity.cost.offers import is_rented
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.chain_changes import MIN_DAYS_BETWEEN_ORDERS, UPGRADE_KINDS
 from meshlab.capacity.explore.chain_fix import ChainStep
@@ -34,9 +34,9 @@ from meshlab.capacity.forecast.checks import ClusterDemand
 from meshlab.capacity.forecast.end_dates import EndDateSearch
 from meshlab.capacity.forecast.overloads import REQUEST_LOAD
 from meshlab.capacity.progress import Progress, StepCounter
+from meshlab.capacity.purchasing.lead_times import count_lead_days, count_sync_days
 from meshlab.model import Machine, Topology
 from meshlab.model.chains.recovery import estimate_recovery
-from meshlab.model.hardware.billing import get_billing_category
 from meshlab.model.resolved_design import count_days_until, resolve
 from meshlab.model.scheduling.redundancy import first_few
 from meshlab.simulate.input_samples import CONFIDENCE, DEFAULT_SAMPLE_COUNT
@@ -530,31 +530,14 @@ def _get_sync_days(change: WorkerChange, after: Topology) -> int:
         if is_bare_metal(machine, after) if upgrade.kind == "disk" else is_rented(machine, after):
             chains = (w for w in after.workloads if w.is_blockchain and machine.name in w.machines)
             syncs += [estimate_recovery(after, chain, machine.name).resync for chain in chains]
-    return max((math.ceil(sync.quantile(CONFIDENCE) / 86_400) for sync in syncs), default=0)
+    return max(map(count_sync_days, syncs), default=0)
 
 
 def _get_lead_days(change: WorkerChange, before: Topology, after: Topology, sampler: PriceSampler) -> int:
-    """Return the longest lead time of a change's parts: an offer's delivery, or a ``lead-time-*`` row of the prices."""
+    """Return the longest lead time of a change's parts."""
     machines = (*change.new_workers, *(after.machine(name) for _, names in change.resizes for name in names))
     machines += tuple(after.machine(u.subject) for u in change.upgrades if u.kind in ("disk", "network"))
-    kinds = set()
-    delivery_days = []
-    for machine in machines:
-        offer = find_machine_offer(after, machine)
-        if offer and offer.delivery is not None:
-            delivery_days.append(math.ceil(offer.delivery / 86_400))
-        else:
-            kinds.add(_get_lead_time_kind(machine, after))
-    kinds |= {_LEAD_TIME_KINDS[u.kind] for u in change.upgrades if u.kind in _LEAD_TIME_KINDS}
+    kinds = {_LEAD_TIME_KINDS[u.kind] for u in change.upgrades if u.kind in _LEAD_TIME_KINDS}
     if len(after.hosts) > len(before.hosts):
         kinds.add("server")
-    usual_days = (np.quantile(sampler.sample_price(f"lead-time-{kind}"), CONFIDENCE) for kind in kinds)
-    return max([*delivery_days, *(round(float(days)) for days in usual_days)], default=0)
-
-
-def _get_lead_time_kind(machine: Machine, topology: Topology) -> str:
-    if machine.host:
-        return "vm"
-    if is_rented(machine, topology):
-        return "rented"
-    return "server" if get_billing_category(machine, topology) == "rack" else "cloud"
+    return count_lead_days(machines, kinds, after, sampler)

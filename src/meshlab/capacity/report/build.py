@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from meshlab.capacity.explore import Exploration
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
@@ -12,6 +14,7 @@ from meshlab.capacity.report.chapters import (
     cost,
     findings,
     latency,
+    move,
     recovery,
     redundancy,
     search,
@@ -32,6 +35,7 @@ def capacity_plan(
     note: str = "",
     exploration: Exploration | None = None,
     comparison: TextTable | None = None,
+    decision: move.Decision | None = None,
     signed: Signature | None = None,
 ) -> Report:
     """Return the capacity plan of a design.
@@ -48,14 +52,25 @@ def capacity_plan(
         A design search to include.
     comparison
         The table of `meshlab.compare` for this design and others, with its headline as the caption.
+    decision
+        A design to move to. The first page is then about that move, and the rest about the design as it is.
     signed
         The date and author for the header.
     """
     sources = Sources(results.topology, design or results.topology.name, results.day)
     risks = rank_risks(results, sources)
     opening = summary.summarise(results, sources, exploration, risks)
+    first_page, appendix = summary.build_sections(opening, results, sources)
+    front: tuple[Section | None, ...] = (first_page,)
+    if decision:
+        front = (*move.build_sections(decision, sources), replace(first_page, title="Without the move"))
+        lines = (*opening.headline, opening.context[-1])
+        alternative = ("Without the move:", *(part for line in lines for part in (" ", *line)))
+        headline = move.build_headline(decision, sources)
+        opening = replace(opening, headline=headline, context=(alternative,))
     candidates = (
-        *summary.build_sections(opening, results, sources),
+        *front,
+        appendix,
         actions.build_section(results, sources, exploration, risks),
         redundancy.build_section(results, sources),
         capacity.build_section(results, sources),

@@ -13,6 +13,7 @@ from meshlab.base.reporting.blocks import Figure, Number, to_plain_text
 from meshlab.capacity.explore import Exploration
 from meshlab.capacity.progress import Progress, StepCounter
 from meshlab.capacity.report import Answers, Report, Signature, capacity_plan, html, markdown
+from meshlab.capacity.report.chapters.move import Decision
 from meshlab.capacity.report.chapters.tables import TextTable
 from meshlab.views.state_badges import render_png, render_svg_image
 
@@ -57,6 +58,7 @@ def write_plans(
     note: str = "",
     exploration: Exploration | None = None,
     comparison: TextTable | None = None,
+    decision: Decision | None = None,
     signed: Signature | None = None,
     progress: Progress | None = None,
     overwrite: bool = False,
@@ -71,7 +73,13 @@ def write_plans(
     for path in paths:
         check_output(path)
     report = capacity_plan(
-        answers, design=design, note=note, exploration=exploration, comparison=comparison, signed=signed
+        answers,
+        design=design,
+        note=note,
+        exploration=exploration,
+        comparison=comparison,
+        decision=decision,
+        signed=signed,
     )
     factories = get_figure_factories(answers)
     blocks = (block for section in report.sections for block in section.blocks)

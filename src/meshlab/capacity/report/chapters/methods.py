@@ -99,6 +99,13 @@ METHODS = {
         "Design comparison",
         "Each design is evaluated by the methods of this plan, from the same samples, as `meshlab.compare` does.",
     ),
+    "move": Method(
+        "Price of a move",
+        "Both designs are evaluated by the methods of this plan, from the same samples. Each stage is a cluster, which "
+        "is checked against the one before. It lasts for its longest delivery and then for the unattended sync of its "
+        "replicas, both at the 90th percentile. The one-off cost is setup fees, purchases, and the old servers' cost "
+        "during that sync. The payback divides it by the monthly saving before the depreciation of those purchases.",
+    ),
     "margin": Method(
         "Quorum margin",
         "The margin is the number of further voter failures, in any combination, that quorum survives in steady "

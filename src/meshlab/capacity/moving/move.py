@@ -1,0 +1,119 @@
+"""What it takes to move from one design to another: the duration and the price of each stage, and the payback."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from datetime import date
+from functools import cached_property
+
+from meshlab.capacity.cost.bill import compute_monthly_total
+from meshlab.capacity.cost.hardware import estimate_purchase
+from meshlab.capacity.cost.line import HOURS_PER_MONTH
+from meshlab.capacity.cost.offers import sum_setup_fees
+from meshlab.capacity.cost.price_sampling import PriceSampler
+from meshlab.capacity.moving.stages import Transition, list_transitions
+from meshlab.capacity.purchasing.lead_times import count_lead_days
+from meshlab.model import Link, Machine, Topology
+from meshlab.model.components import Uplink
+from meshlab.model.resolved_design import resolve
+
+_DAYS_PER_MONTH = HOURS_PER_MONTH / 24
+
+
+@dataclass(frozen=True)
+class Stage:
+    """One change of the spec, with its figures. Each is computed when it is read."""
+
+    transition: Transition
+    day: date
+    sampler: PriceSampler
+
+    @property
+    def duration_days(self) -> int:
+        """The delivery of what it orders, and then the sync of its replicas."""
+        before, after = self.transition.before, self.transition.after
+        machines = [machine for machine in after.machines if _needs_delivery(machine, before)]
+        kinds = []
+        if _has_faster_link(before, after):
+            kinds.append("uplink")
+        if any(host.name not in before for host in after.hosts):
+            kinds.append("server")
+        return count_lead_days(machines, kinds, after, self.sampler) + self.transition.sync_days
+
+    @cached_property
+    def usd_per_month(self) -> float:
+        """The priced part of the bill of its cluster."""
+        return _compute_bill(self.transition.after, self.day, self.sampler)
+
+    @cached_property
+    def usd_once(self) -> float:
+        """Its setup fees and purchases, and what the old servers cost while their successors sync."""
+        transition = self.transition
+        usd = estimate_purchase(transition.before, transition.after, self.sampler)
+        if transition.vacated:
+            returned = transition.after.without(*transition.vacated)
+            rent = self.usd_per_month - _compute_bill(returned, self.day, self.sampler)
+            usd += rent * transition.sync_days / _DAYS_PER_MONTH
+        return usd
+
+
+@dataclass(frozen=True)
+class Move:
+    """The stages from `today` to the `chosen` design. Get one from `plan_move`."""
+
+    today: Topology
+    chosen: Topology
+    stages: tuple[Stage, ...]
+    sampler: PriceSampler
+
+    @property
+    def usd_once(self) -> float:
+        return sum((stage.usd_once for stage in self.stages), 0.0)
+
+    def compute_payback_months(self, saving_usd_per_month: float) -> float:
+        """Return after how many months a lower bill has made up for `usd_once`; infinite if it never does.
+
+        The new bill depreciates what is bought. That is added to the saving, or a purchase would count twice.
+        """
+        if not self.stages:
+            return 0.0
+        bought = estimate_purchase(self.today, self.chosen, self.sampler)
+        bought -= sum_setup_fees(self.today, self.chosen)
+        if bought:
+            saving_usd_per_month += bought / self.sampler.get_median_price("server-life")
+        return self.usd_once / saving_usd_per_month if saving_usd_per_month > 0 else math.inf
+
+
+def plan_move(today: Topology, chosen: Topology, day: date, sampler: PriceSampler) -> Move:
+    """Return the way from one design to another, at the prices and the demand of `day`.
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> today = meshlab.load("hardened")
+    >>> chosen = today.add_machine("worker-7", like="worker-4").update("solana", machines=["worker-1", "worker-7"])
+    >>> move = plan_move(today.topology, chosen.remove("worker-4").topology, date.today(), PriceSampler(100, 0))
+    >>> [stage.transition.vacated for stage in move.stages]
+    [('worker-4',), ()]
+    """
+    stages = tuple(Stage(transition, day, sampler) for transition in list_transitions(today, chosen))
+    return Move(today, chosen, stages, sampler)
+
+
+def _compute_bill(design: Topology, day: date, sampler: PriceSampler) -> float:
+    return compute_monthly_total(resolve(design, day).upgraded.topology, sampler).monthly.mid
+
+
+def _needs_delivery(new: Machine, before: Topology) -> bool:
+    if new.name not in before:
+        return True
+    old = before.machine(new.name)
+    hardware = ("site", "offer", "instance_type", "cores", "memory", "disks", "network_rate")
+    return any(getattr(old, field) != getattr(new, field) for field in hardware)
+
+
+def _has_faster_link(before: Topology, after: Topology) -> bool:
+    old_rates = {link.name: link.bandwidth for link in before if isinstance(link, Link | Uplink)}
+    links = (link for link in after if isinstance(link, Link | Uplink))
+    return any(link.bandwidth > old_rates.get(link.name, math.inf) for link in links)

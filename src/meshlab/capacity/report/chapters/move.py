@@ -1,0 +1,204 @@
+"""The first page of a plan with one chosen design: what the move costs, what users gain, and what to order when.
+
+A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import NamedTuple
+
+from meshlab.capacity.evaluated_design import EvaluatedDesign, is_worse
+from meshlab.capacity.moving.move import Move
+from meshlab.capacity.report import formatting
+from meshlab.capacity.report.chapters.sources import Sources
+from meshlab.capacity.report.chapters.tables import build_row
+from meshlab.capacity.report.document import Basis, Block, ItemList, Line, Section, Sentence, Table, numbered
+from meshlab.capacity.service_changes import list_request_changes, pair_chains
+from meshlab.capacity.usage.sample import SAMPLE_USAGE_NOTE
+from meshlab.review.blockers import describe_blockers, describe_coming_fork
+from meshlab.simulate.paths.hops import format_failed_share
+
+
+class StageText(NamedTuple):
+    """A stage in words: its servers and replicas, its other edits of the spec, and what `check` holds against it."""
+
+    actions: tuple[str, ...]
+    edits: tuple[str, ...]
+    problems: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class Decision:
+    """Two designs and the move between them. `texts` has an entry for each stage. `budget` is in USD per month."""
+
+    today: EvaluatedDesign
+    chosen: EvaluatedDesign
+    move: Move
+    texts: tuple[StageText, ...]
+    budget: float | None
+
+
+def build_headline(decision: Decision, sources: Sources) -> tuple[Line, ...]:
+    """Return what speaks against the move, if anything does, and then its price and its gain."""
+    chosen = decision.chosen
+    spec, day = chosen.resolved.spec, chosen.resolved.day
+    flaws = (
+        describe_blockers(spec, day=day),
+        describe_coming_fork(spec, None, chosen.conditions.horizon_s, day),
+        _describe_failed_checks(decision),
+        _describe_excess(decision),
+    )
+    texts = (*flaws, _describe_price(decision), _describe_gain(decision))
+    basis = _get_basis(decision, sources)
+    return tuple(numbered(formatting.to_sentence(text), basis) for text in texts if text)
+
+
+def build_sections(decision: Decision, sources: Sources) -> tuple[Section, Section | None]:
+    """Return the page for whoever approves the move, and a section with every change of each stage."""
+    basis = _get_basis(decision, sources)
+    page: list[Block | None] = [
+        *(Sentence(line, lead=True) for line in build_headline(decision, sources)),
+        _build_stage_table(decision, basis),
+        _build_chain_table(decision, basis),
+        *(Sentence(numbered(formatting.to_sentence(note), basis)) for note in _iter_notes(decision)),
+    ]
+    items = []
+    for number, text in enumerate(decision.texts, 1):
+        changes = "; ".join((*text.actions, *text.edits))
+        problems = f" It fails `check`: {'; '.join(text.problems)}." if text.problems else ""
+        items.append(numbered(f"Stage {number}: {changes}.{problems}", basis))
+    changes_section = Section("Every change of the move", (ItemList(tuple(items)),)) if items else None
+    return Section("Decision", tuple(filter(None, page))), changes_section
+
+
+def _get_basis(decision: Decision, sources: Sources) -> Basis:
+    return sources.basis("move", sources.cite_setting("chosen design", decision.chosen.label))
+
+
+def _describe_failed_checks(decision: Decision) -> str:
+    for number, text in enumerate(decision.texts, 1):
+        if text.problems:
+            return f"Stage {number} of the move fails `check`: {text.problems[0].partition('. ')[0]}"
+    return ""
+
+
+def _describe_excess(decision: Decision) -> str:
+    bills = enumerate((stage.usd_per_month for stage in decision.move.stages), 1)
+    stages = [str(number) for number, usd in bills if decision.budget is not None and usd > decision.budget]
+    if not stages:
+        return ""
+    noun = "stage" if len(stages) == 1 else "stages"
+    return (
+        f"The bill exceeds the budget of {decision.budget:,.0f} USD per month in {noun} {', '.join(stages)}"
+    )
+
+
+def _describe_price(decision: Decision) -> str:
+    today, chosen, move = decision.today, decision.chosen, decision.move
+    if not move.stages:
+        return f'The design "{chosen.label}" equals the current one, so there is nothing to decide'
+    text = f'The move to "{chosen.label}" costs {move.usd_once:,.0f} USD once'
+    extra = chosen.compute_extra_cost(today)
+    if extra is None:
+        return f"{text}. The monthly bill and the payback are unknown"
+    if round(extra):
+        text += f", and takes the monthly bill from {_format_bill(today)} to {_format_bill(chosen)} USD"
+    else:
+        text += f", and the monthly bill remains {_format_bill(today)} USD"
+    if today.cost.missing != chosen.cost.missing:
+        return f"{text}. The payback is unknown, because the designs lack different prices"
+    months = move.compute_payback_months(-extra)
+    if math.isinf(months):
+        return f"{text}. It saves no money"
+    if not months:
+        return f"{text}. It saves from the first month"
+    return f"{text}. It pays back {formatting.counted(math.ceil(months), 'month')} after the last stage"
+
+
+def _format_bill(design: EvaluatedDesign) -> str:
+    return f"{'at least ' if design.cost.missing else ''}{design.cost.monthly.mid:,.0f}"
+
+
+def _describe_gain(decision: Decision) -> str:
+    """Compare the failed requests. A missed fork is a flaw of its own, so clients count as upgraded."""
+    today, chosen = decision.today.upgraded, decision.chosen.upgraded
+    old, new = today.failed_request_fraction, chosen.failed_request_fraction
+    if not (decision.move.stages and today.requests and chosen.requests):
+        return ""
+    if math.isnan(old + new):
+        return "What users gain is unknown, because a failure rate is missing"
+    if is_worse(old, new) or is_worse(new, old):
+        text = f"Afterwards {format_failed_share(new)} of the requests fail, against {format_failed_share(old)} today"
+    else:
+        text = f"About as many requests fail as today, {format_failed_share(new)}"
+    if worse := [change.name for change in list_request_changes(today, chosen) if change.is_worse]:
+        text += f". More requests to {formatting.join_names(worse)} fail"
+    return text
+
+
+def _build_stage_table(decision: Decision, basis: Basis) -> Table | None:
+    start = decision.today.resolved.day
+    rows = []
+    for number, (stage, text) in enumerate(zip(decision.move.stages, decision.texts, strict=True), 1):
+        end = start + timedelta(stage.duration_days)
+        what = list(text.actions)
+        if text.edits:
+            what.append(f"make {formatting.counted(len(text.edits), 'edit')} to the spec")
+        bill = "unknown" if decision.chosen.usd_per_month is None else f"{stage.usd_per_month:,.0f}"
+        cells = (f"{number}. {formatting.capitalise('; '.join(what))}", str(start), str(end))
+        rows.append(build_row((*cells, f"{stage.usd_once:,.0f}", bill), basis))
+        start = end
+    caption = ("What to order and when; each stage starts when the one before is done",)
+    headings = ("stage", "start", "done by", "once (USD)", "bill (USD/month)")
+    return Table(caption, headings, tuple(rows)) if rows else None
+
+
+def _build_chain_table(decision: Decision, basis: Basis) -> Table | None:
+    today, chosen = decision.today.upgraded, decision.chosen.upgraded
+    groups = list(dict.fromkeys(group for year in chosen.requests.values() for group in year.p99_by_group))
+    rows = []
+    for old, new in pair_chains(today, chosen):
+        if old.main.name not in today.requests or new.main.name not in chosen.requests:
+            continue
+        before, after = (
+            _describe_chain(today, old.main.name, groups),
+            _describe_chain(chosen, new.main.name, groups),
+        )
+        cells = (
+            one if one == other else f"{one} → {other}" for one, other in zip(before, after, strict=True)
+        )
+        rows.append(build_row((new.main.name, *cells), basis))
+    latencies = [f"p99 for {group} (ms)" for group in groups] if len(groups) > 1 else ["p99 (ms)"]
+    headings = ("chain", "replicas", "survives loss of", *latencies, "failed requests")
+    return Table(("What users get: today → afterwards",), headings, tuple(rows)) if rows else None
+
+
+def _describe_chain(design: EvaluatedDesign, name: str, groups: list[str]) -> tuple[str, ...]:
+    [summary] = (chain for chain in design.chains if chain.workload.name == name)
+    replicas, survives, *_ = summary.format_cells()
+    year = design.requests[name]
+    failed = "unknown" if math.isnan(year.failed_fraction) else format_failed_share(year.failed_fraction)
+    latencies = (_format_p99(year.p99_by_group.get(group)) for group in groups)
+    return replicas, survives, *latencies, failed
+
+
+def _format_p99(seconds: float | None) -> str:
+    if seconds is None:
+        return "none"
+    return f"{1000 * seconds:,.0f}" if seconds < math.inf else "unbounded"
+
+
+def _iter_notes(decision: Decision) -> Iterator[str]:
+    chosen = decision.chosen
+    yield f"After the move: {chosen.headroom.first_limit.answer}"
+    if any(stage.transition.vacated for stage in decision.move.stages):
+        yield "The one-off cost includes the old servers' share of the bill while their successors sync"
+    if chosen.cost.missing:
+        items = [item.partition(":")[0] for item in chosen.cost.missing]
+        yield f"The bills leave out what has no price: {formatting.join_names(items)}"
+    if SAMPLE_USAGE_NOTE in chosen.topology.inputs.notes:
+        yield SAMPLE_USAGE_NOTE

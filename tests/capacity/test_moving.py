@@ -1,0 +1,131 @@
+"""The move from today's cluster to a chosen design: its stages, their price, and the page that asks for it."""
+
+from __future__ import annotations
+
+import math
+from datetime import date
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+from report_page import find_numbers, parse_page
+
+import meshlab
+from meshlab.base.environment.clock import today as get_today
+from meshlab.capacity.cost.price_sampling import PriceSampler
+from meshlab.capacity.moving.move import plan_move
+from meshlab.capacity.report.document import Table, to_plain_text
+from meshlab.provision.modelled.change import predict_change
+from support.generated_designs import CURRENT_LIGHTHOUSE, generate_design
+
+DAYS_PER_MONTH = 730 / 24
+OFFER = {
+    "name": "cheap",
+    "cores": 48,
+    "memory": "768GiB",
+    "storage": "7.68TB",
+    "network_rate": "10Gbps",
+    "monthly_cost": 900,
+    "setup_cost": 200,
+    "delivery": "3d",
+}
+
+
+@pytest.fixture(scope="module")
+def rented() -> meshlab.Cluster:
+    """Two Solana servers for 1,150 USD each, and a cheaper offer."""
+    cluster = meshlab.load("hardened").remove(
+        "ethereum", "tron", "worker-2", "worker-3", "worker-5", "worker-6"
+    )
+    cluster = cluster.update("dc-1", place="hosted", uplinks=None).update(cluster.name, offers=[OFFER])
+    cluster = cluster.update("worker-1", monthly_cost=1150).update("worker-4", monthly_cost=1150)
+    return cluster.update("solana", requests_per_second=600, max_requests_per_second=2000)
+
+
+def replace_both_servers(cluster: meshlab.Cluster) -> meshlab.Cluster:
+    for name in ("worker-7", "worker-8"):
+        cluster = cluster.add_machine(name, offer="cheap", site="dc-1")
+    return cluster.update("solana", machines=["worker-7", "worker-8"]).remove("worker-1", "worker-4")
+
+
+def write_page(today: meshlab.Cluster, chosen: meshlab.Cluster, folder: Path, **options):
+    """Return the report, and the rows of the tables on its first page."""
+    report = today.report(
+        folder / "page.html", against={"chosen": chosen}, horizon="3mo", samples=100, **options
+    )
+    first = report.pages[0].report.sections[0]
+    tables = (block for block in first.blocks if isinstance(block, Table))
+    return report, [[list(map(to_plain_text, row)) for row in table.rows] for table in tables]
+
+
+def follow_path(cluster: meshlab.Cluster, search, folder: Path) -> None:
+    """Assert that each saved stage passes `check`, that the path names each server, and that its figures add up."""
+    name = search.recommended
+    path, current = search.path(name), cluster
+    assert len(path) and list(path.index) == list(range(1, len(path) + 1)) and not any(path["problems"])
+    for number, change in path["change"].items():
+        search.design(name, stage=number).save(folder / f"stage-{number}.yaml")
+        stage = meshlab.load(folder / f"stage-{number}.yaml")
+        assert stage.check(against=current, horizon="3mo").passed
+        old, new = ({machine.name for machine in design.machines} for design in (current, stage))
+        assert all(machine in change for machine in old ^ new)
+        current = stage
+    assert current.to_dict() == search.design(name).to_dict()
+    figures = search.frontier().loc[name]
+    assert figures["usd_once"] == pytest.approx(path["usd_once"].sum())
+    assert figures["usd_per_month"] == pytest.approx(path["usd_per_month"].iloc[-1])
+
+
+@pytest.mark.parametrize("seed", [3, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in (1, 9))])
+def test_each_stage_of_a_generated_design_passes_check(seed: int, tmp_path: Path) -> None:
+    cluster = generate_design(seed)
+    follow_path(cluster, cluster.explore(horizon="3mo"), tmp_path)
+
+
+def test_a_cheaper_server_pays_back_its_move(rented: meshlab.Cluster, tmp_path: Path) -> None:
+    search = rented.explore(horizon="3mo")
+    follow_path(rented, search, tmp_path)
+    figures = search.frontier().loc[search.recommended]
+    assert figures["usd_once"] > OFFER["setup_cost"]
+    assert figures["payback_months"] == pytest.approx(figures["usd_once"] / -figures["extra_usd_per_month"])
+    assert search.path("today").empty
+    for stage in (0, 3, True, "1"):
+        with pytest.raises(meshlab.InputError, match="has 2 stages"):
+            search.design(search.recommended, stage=stage)
+
+
+def test_first_page_prices_and_dates_the_move(rented: meshlab.Cluster, tmp_path: Path) -> None:
+    report, (stages, chains) = write_page(rented, replace_both_servers(rented), tmp_path, budget=4000)
+    (move, start, synced, once, both_bills), (back, next_start, _, nothing, bill) = stages
+    assert all(name in move for name in ("worker-7", "worker-8")) and "worker-1" in back
+    assert start < synced == next_start
+    once_usd, both_usd, final_usd = (float(cell.replace(",", "")) for cell in (once, both_bills, bill))
+    sync_days = (date.fromisoformat(synced) - date.fromisoformat(start)).days - 3
+    assert both_usd - final_usd == pytest.approx(2 * 1150, abs=5) and nothing == "0"
+    assert once_usd == pytest.approx(2 * 200 + 2 * 1150 * sync_days / DAYS_PER_MONTH, abs=2)
+    assert f"pays back {math.ceil(once_usd / 500)} months" in report.title
+    assert "budget of 4,000 USD per month in stage 1." in report.title and "`check`" not in report.title
+    assert [row[:2] for row in chains] == [["solana", "2"]]
+    assert find_numbers(" ".join(parse_page(report.files[0].read_text()).unlinked_text)) == []
+
+
+def test_other_clients_sync_on_a_temporary_server() -> None:
+    today = meshlab.load("hardened").remove("solana", "tron", "worker-1", "worker-3", "worker-4", "worker-6")
+    today = today.update("ethereum", consensus_image=CURRENT_LIGHTHOUSE)
+    chosen = today.update("ethereum", client="reth", image="ghcr.io/paradigmxyz/reth:v99.0.0")
+    assert not chosen.check(against=today, horizon="3mo").to_frame().loc["plan", "passed"]
+    move = plan_move(today.topology, chosen.topology, get_today(), PriceSampler(100, 0))
+    designs = [today.topology, *(stage.transition.after for stage in move.stages)]
+    assert [len(design.workers) for design in designs] == [2, 4, 4, 2]
+    assert all(len(design.workload("ethereum").machines) == 2 for design in designs)
+    assert not any(predict_change(before, after).problems for before, after in pairwise(designs))
+
+
+def test_check_accepts_an_offer_without_endurance_but_not_its_removal(rented: meshlab.Cluster) -> None:
+    ordered = rented.add_machine("worker-7", offer="cheap", site="dc-1")
+    ordered = ordered.update("solana", machines=["worker-1", "worker-7"])
+    assert "disk-endurance-unknown" in set(ordered.review().to_frame().reset_index()["rule"])
+    assert ordered.check(against=rented, horizon="3mo").passed
+    disks = [{"name": "sda", "size": "480GB", "system": True}, {"name": "nvme0n1", "size": "7.68TB"}]
+    forgotten = ordered.update("worker-1", disks=disks).check(against=rented, horizon="3mo")
+    assert "disk-endurance-unknown" in forgotten.to_frame().loc["review", "problems"]
