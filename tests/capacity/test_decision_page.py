@@ -183,4 +183,4 @@ def test_orders_are_no_complete_plan_while_the_load_is_unknown() -> None:
     cluster = meshlab.load("hardened").remove("solana", "tron").add_demand(at="2028-01-01", scale=2)
     summary = capacity_plan(compute_answers(cluster, samples=100, day=DAY)).summary
     opening = " ".join(map(to_plain_text, (*summary.headline, *summary.context)))
-    assert summary.orders and "request load" in opening and "unknown" in opening
+    assert summary.orders and "peak request rate" in opening and "unknown" in opening

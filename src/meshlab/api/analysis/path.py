@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterable, Iterator
 from datetime import date
 from numbers import Integral
@@ -79,14 +78,9 @@ class SearchPaths:
 
     def add_prices(self, frame: pd.DataFrame) -> pd.DataFrame:
         """Return a table of designs with the price of the move to each."""
-        rows = ((name, self.get_move(name).usd_once, self._compute_payback(name)) for name in frame.index)
+        moves = {name: self.get_move(name) for name in frame.index}
+        rows = ((name, move.usd_once, move.payback_months) for name, move in moves.items())
         return frame.join(build_frame(rows, {"design": str, "usd_once": float, "payback_months": float}))
-
-    def _compute_payback(self, name: str) -> float:
-        today, design = self._search.today, self._search.designs[name]
-        if design.unpriced != today.unpriced:
-            return math.nan
-        return self.get_move(name).compute_payback_months(today.usd_per_month - design.usd_per_month)
 
 
 def build_decision(

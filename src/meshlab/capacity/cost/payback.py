@@ -1,4 +1,4 @@
-"""Rent or buy: after how many months the rent that is saved has paid for the servers that are bought."""
+"""After how many months a one-off cost has paid for itself, such as that of buying servers in place of rented ones."""
 
 from __future__ import annotations
 
@@ -29,6 +29,20 @@ class Payback:
     life_months: float
 
 
+def compute_payback_months(
+    usd_once: float, before: Topology, after: Topology, sampler: PriceSampler
+) -> float:
+    """Return after how many months the lower payments of a design have made up for a one-off cost.
+
+    That is infinite if they are not lower, and NaN if the designs lack different prices. Depreciation is no payment.
+    """
+    old_usd, old_unpriced = _sum_payments(before, sampler)
+    new_usd, new_unpriced = _sum_payments(after, sampler)
+    if old_unpriced != new_unpriced:
+        return math.nan
+    return max(usd_once, 0.0) / (old_usd - new_usd) if old_usd > new_usd else math.inf
+
+
 def list_paybacks(designs: Mapping[str, Topology], samples: int, seed: int) -> Iterator[Payback]:
     """Compare each design that buys servers with the first one that rents others in their place.
 
@@ -44,12 +58,7 @@ def list_paybacks(designs: Mapping[str, Topology], samples: int, seed: int) -> I
         usd_once = estimate_purchase(rented, design, sampler)
         if rival != first:
             usd_once -= sum_setup_fees(design, rented)
-        running_usd, unpriced = _sum_payments(design, sampler)
-        rent_usd, rent_unpriced = _sum_payments(rented, PriceSampler(samples, seed, topology=rented))
-        if unpriced != rent_unpriced:
-            months = math.nan
-        else:
-            months = max(usd_once, 0.0) / (rent_usd - running_usd) if rent_usd > running_usd else math.inf
+        months = compute_payback_months(usd_once, rented, design, sampler)
         yield Payback(label, rival, usd_once, months, sampler.get_median_price("server-life"))
 
 
@@ -60,8 +69,9 @@ def _buys_instead(rented: Topology, design: Topology) -> bool:
     return bool(list_bought_machines(rented, design)) and any(returned)
 
 
-def _sum_payments(design: Topology, sampler: PriceSampler) -> tuple[float, dict[str, float]]:
+def _sum_payments(design: Topology, draws: PriceSampler) -> tuple[float, dict[str, float]]:
     """Return the median bill without depreciation, and the quantity of each item that has no price."""
+    sampler = PriceSampler(draws.count, draws.seed, topology=design)  # Each design can have its own prices.
     lines = [line for line in iter_bill_lines(design, sampler) if not line.is_depreciation]
     usd = np.median(sum((line.monthly for line in lines), start=sampler.zeros()))
     return float(usd), {line.missing: line.count for line in lines if line.missing}

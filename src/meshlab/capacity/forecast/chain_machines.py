@@ -103,6 +103,7 @@ def size_chain_machine(
         host="",
         spot=False,
         monthly_cost=None,
+        purchase_cost=None,
         offer="",
         gaps=tuple(gap for gap in template.gaps if not gap.startswith(hardware_gaps)),
     )

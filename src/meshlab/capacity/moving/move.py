@@ -10,7 +10,7 @@ from functools import cached_property
 from meshlab.capacity.cost.bill import compute_monthly_total
 from meshlab.capacity.cost.hardware import estimate_purchase
 from meshlab.capacity.cost.line import HOURS_PER_MONTH
-from meshlab.capacity.cost.offers import sum_setup_fees
+from meshlab.capacity.cost.payback import compute_payback_months
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.moving.stages import Transition, list_transitions
 from meshlab.capacity.purchasing.lead_times import count_lead_days
@@ -71,18 +71,14 @@ class Move:
     def usd_once(self) -> float:
         return sum((stage.usd_once for stage in self.stages), 0.0)
 
-    def compute_payback_months(self, saving_usd_per_month: float) -> float:
-        """Return after how many months a lower bill has made up for `usd_once`; infinite if it never does.
-
-        The new bill depreciates what is bought. That is added to the saving, or a purchase would count twice.
-        """
+    @property
+    def payback_months(self) -> float:
+        """When the lower payments have made up for `usd_once`. See `compute_payback_months`."""
         if not self.stages:
             return 0.0
-        bought = estimate_purchase(self.today, self.chosen, self.sampler)
-        bought -= sum_setup_fees(self.today, self.chosen)
-        if bought:
-            saving_usd_per_month += bought / self.sampler.get_median_price("server-life")
-        return self.usd_once / saving_usd_per_month if saving_usd_per_month > 0 else math.inf
+        day = self.stages[0].day
+        today, chosen = (resolve(design, day).upgraded.topology for design in (self.today, self.chosen))
+        return compute_payback_months(self.usd_once, today, chosen, self.sampler)
 
 
 def plan_move(today: Topology, chosen: Topology, day: date, sampler: PriceSampler) -> Move:

@@ -382,18 +382,21 @@ def _is_automatic(demand: ClusterDemand, change: WorkerChange, ordered: WorkerCh
 def _add_extra_costs(order: Order, before: Topology, after: Topology, sampler: PriceSampler) -> Order:
     """Return the order with what it adds to other items of the bill than machines, if that is worth naming."""
     increases: dict[str, NDArray[np.float64]] = {}
+    for_machines = sampler.zeros()
     for sign, topology in ((-1, before), (1, after)):
         for line in iter_bill_lines(topology, sampler):
-            if line.unit != "server" and not line.item.startswith(("EC2 ", "machine")):
+            if line.unit == "server" or line.item.startswith(("EC2 ", "machine")):
+                for_machines = for_machines + sign * line.monthly
+            else:
                 increases[line.item] = increases.get(line.item, sampler.zeros()) + sign * line.monthly
-    total = float(np.median(sum(increases.values(), start=sampler.zeros())))
+    total = (order.change.monthly or 0.0) - float(np.median(for_machines))
     share = total / (order.change.monthly or math.inf)
     # An item that is the whole price is the machine itself.
     if total < 1 or not _MIN_EXTRA_SHARE < share < 1 - _MIN_EXTRA_SHARE:
         return order
     medians = {item: float(np.median(samples)) for item, samples in increases.items()}
     largest = max(medians, key=medians.__getitem__)
-    items = largest if medians[largest] > 0.99 * total else f"{largest} and smaller items"
+    items = largest if medians[largest] > 0.99 * sum(medians.values()) else f"{largest} and smaller items"
     return replace(order, extra_usd_per_month=total, extra_items=items)
 
 

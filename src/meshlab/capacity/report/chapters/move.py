@@ -109,9 +109,9 @@ def _describe_price(decision: Decision) -> str:
         text += f", and takes the monthly bill from {_format_bill(today)} to {_format_bill(chosen)} USD"
     else:
         text += f", and the monthly bill remains {_format_bill(today)} USD"
-    if today.cost.missing != chosen.cost.missing:
+    months = move.payback_months
+    if math.isnan(months):
         return f"{text}. The payback is unknown, because the designs lack different prices"
-    months = move.compute_payback_months(-extra)
     if math.isinf(months):
         return f"{text}. It saves no money"
     if not months:
