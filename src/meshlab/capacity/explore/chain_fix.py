@@ -67,7 +67,8 @@ class Obstacle(NamedTuple):
         row, idle = self.row, self.idle_row
         if idle and idle.bottleneck.resource is not Resource.ROUTE:
             key = "max-latency" if idle.problem is Problem.MAX_LATENCY else "request-timeout"
-            return f"even the answers of idle replicas take longer than its `{key}`, so raise that"
+            remedy = "raise that, or shorten `service-time` or the network path"
+            return f"even idle replicas exceed its `{key}`, so {remedy}"
         if chain_changes.count_missing_replicas(row) > MAX_REPLICAS:
             return f"it needs over {MAX_REPLICAS} more replicas, so check its request rate and its limit"
         if row.loss.kind in ("site", "provider"):
