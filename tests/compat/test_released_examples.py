@@ -29,6 +29,8 @@ _CONTRIBUTING_GUIDE = "docs/contributing.md"
 """Its examples are edits of meshlab's own source, which the promise to users does not cover."""
 _REMOVED_PATTERN = re.compile(r"meshlab site |--(half-width|crews|open-psa)\b")
 """The changelog announces the removal of these features."""
+_FORMER_OUTPUT, _ANNOUNCED_OUTPUT = "]\n'degraded'", "]\n'up'"
+"""The changelog announces that a chain which has lost a replica, and fails no requests, is up."""
 
 pytestmark = [
     pytest.mark.long,
@@ -90,7 +92,8 @@ def test_a_released_example_runs(release: str, block: CodeBlock, tmp_path, monke
     elif block.language == "python":
         doc_runner.run_snippet(_continue_first_example(release, block), monkeypatch)
     else:
-        session = doctest.DocTestParser().get_doctest(block.text, {}, block.name, block.document, block.line)
+        text = block.text.replace(_FORMER_OUTPUT, _ANNOUNCED_OUTPUT)
+        session = doctest.DocTestParser().get_doctest(text, {}, block.name, block.document, block.line)
         assert not doctest.DocTestRunner().run(session).failed
 
 
