@@ -79,6 +79,13 @@ def test_the_verdict_is_the_title_of_capacity(name: str) -> None:
     assert get_verdict(WhatIfPanel(cluster.topology).answer).text == cluster.capacity(horizon="730.5d").title
 
 
+def test_a_pod_that_no_node_accepts_is_no_shortage_in_the_panel_either() -> None:
+    cluster = meshlab.starter().update("web", node_selector={"pool": "missing"})
+    verdict = get_verdict(WhatIfPanel(cluster.topology).answer)
+    assert verdict.text == cluster.capacity(horizon="730.5d").title
+    assert not verdict.text.startswith("Does not fit")
+
+
 def test_growth_changes_the_verdict_and_load_adds_a_warning(redundant_cluster: Topology) -> None:
     panel = WhatIfPanel(redundant_cluster)
     panel.set_sliders(months=12)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -10,6 +11,7 @@ from meshlab.base.reporting.html import Cell, html_table, keep_dates_whole, rend
 from meshlab.capacity.chains import HEADINGS, ChainSummary
 from meshlab.capacity.evaluated_design import EvaluatedDesign
 from meshlab.capacity.forecast import summarise_capacity
+from meshlab.capacity.outlook import CapacityOutlook
 from meshlab.capacity.report.chapters.redundancy import describe_status
 from meshlab.capacity.report.dates import NOTABLE_RISK
 from meshlab.capacity.report.formatting import (
@@ -33,7 +35,6 @@ from meshlab.views.shortlist import MAX_WORKLOADS
 _MAX_RESOURCE_ROWS = 5
 _LEGEND = "Bar: 90 % interval; line: estimate; circle: before the change; dashed: planning horizon."
 _GOOD, _WARNING, _BAD = "●", "▲", "✖"
-_SYMBOL_BY_STATUS = {"holds": _GOOD, "no-growth-data": _GOOD, "lost": _BAD, "ends": _BAD}
 
 
 class Statement(NamedTuple):
@@ -45,14 +46,13 @@ class Statement(NamedTuple):
 
 def get_verdict(result: EvaluatedDesign) -> Statement:
     """Return the title of `Cluster.capacity` for the changed design."""
-    shortages = summarise_capacity(result.fits, result.resources).shortages
-    limit = result.headroom.first_limit
-    if shortages and limit.days:
-        return Statement(_BAD, f"Does not fit: {shortages[0]}")
-    symbol = _SYMBOL_BY_STATUS.get(limit.status, _WARNING)
-    if symbol == _GOOD and result.headroom.quorum_lost:
-        symbol = _WARNING
-    return Statement(symbol, result.headroom.sentences[0])
+    headroom, day = result.headroom, result.resolved.day
+    outlook = CapacityOutlook(headroom, result.fits, result.resources, day, result.conditions.horizon_s)
+    first = outlook.findings[0]
+    if math.isfinite(first.days):
+        return Statement(_BAD, first.text)
+    is_doubtful = headroom.first_limit.status == "unknown" or headroom.quorum_lost
+    return Statement(_WARNING if is_doubtful else _GOOD, first.text)
 
 
 def list_warnings(result: EvaluatedDesign) -> list[Statement]:

@@ -17,7 +17,7 @@ from dataclasses import asdict, replace
 from datetime import date, timedelta
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
 from meshlab.api.analysis import capacity_tables as tables
@@ -29,27 +29,25 @@ from meshlab.api.result import (
     build_frame,
     finish_plot,
     format_name_list,
-    format_seconds,
     mark_scope_notes,
     mark_warnings,
     reword_note,
 )
 from meshlab.capacity.forecast import Recovery, fits, list_workload_sizes, recoveries, summarise_capacity
 from meshlab.capacity.forecast.checks import ClusterDemand
-from meshlab.capacity.forecast.demand import RESOURCES
 from meshlab.capacity.forecast.end_dates import format_amount
 from meshlab.capacity.forecast.exhaustion import find_first_limit
 from meshlab.capacity.forecast.projection import SINGLE_NODE, count_horizon_days
 from meshlab.capacity.forecast.request_forecast import iter_all_forecasts
 from meshlab.capacity.forecast.volume_limits import describe_small_requests
 from meshlab.capacity.inputs import describe_unused_inputs
+from meshlab.capacity.outlook import CapacityOutlook, DatedFinding
 from meshlab.capacity.report.dates import Runout
 from meshlab.capacity.report.formatting import DAYS, MOST_YEARS, to_sentence
 from meshlab.capacity.usage.limits import ETCD_QUOTA_BYTES
 from meshlab.capacity.usage.summary import NEARLY_FULL_FRACTION, usage_notes, usage_rows, usage_warnings
 from meshlab.model import Topology
 from meshlab.model.resolved_design import resolve
-from meshlab.model.scheduling.excepted_pods import PINNED
 from meshlab.model.topology import UnknownComponent
 from meshlab.views.progress_bar import NotebookProgressBar
 
@@ -68,15 +66,6 @@ if TYPE_CHECKING:
 _FORECAST_STEP_DAYS = 30
 MAX_MACHINES_WITH_FIX = 100
 """For a larger cluster, the search for a fix takes longer than the forecast, so it runs only on request."""
-
-
-class _Statement(NamedTuple):
-    """A sentence about something that fails in `days`, which are infinite if it does not within the horizon."""
-
-    days: float
-    text: str
-    is_warning: bool = True
-    next_step: str = ""
 
 
 def _to_dicts(items: Iterable[Any]) -> list[dict[str, Any]]:
@@ -204,60 +193,20 @@ class Capacity(Result):
         return self._statements[0].text
 
     @cached_property
-    def _statements(self) -> list[_Statement]:
+    def _outlook(self) -> CapacityOutlook:
+        resources = [runout.resource for runout in self._runouts]
+        return CapacityOutlook(self.headroom, self._fits, resources, self._day, self._horizon_s)
+
+    @cached_property
+    def _statements(self) -> list[DatedFinding]:
         """The headline, which is whatever fails first, and then the other findings."""
-        limit = self.headroom.first_limit
-        statements = [_Statement(limit.days, text) for text in self.headroom.sentences]
-        if shortages := self._list_shortages():
-            step = "Next: use a larger machine, or move or resize the workloads that do not fit"
-            statements.append(_Statement(0.0, f"Does not fit: {shortages[0]}", next_step=step))
-        runout = self._find_first_runout()
-        if runout and runout.p50 < limit.days:
-            statements.append(self._describe_runout(runout))
-        statements.sort(key=lambda statement: statement.days)
-        if not self._fit_summary.shortages and limit.status != "lost":
+        statements = list(self._outlook.findings)
+        if not self._fit_summary.shortages and self.headroom.first_limit.status != "lost":
             reason = "the import is incomplete" if self.coverage.missing else "some sizes are not specified"
             unknown = f"Whether everything fits today is unknown: {reason}"
             text = "Everything in the spec fits today" if self.fits else unknown
-            statements.append(_Statement(math.inf, text, is_warning=not self.fits))
+            statements.append(DatedFinding(math.inf, text, is_warning=not self.fits))
         return statements
-
-    def _describe_runout(self, runout: Runout) -> _Statement:
-        resource = runout.resource
-        when = f"in {format_seconds(86_400 * runout.p50)}"
-        if runout.p50 <= (date.max - self._day).days:
-            when += f", around {self._day + timedelta(runout.p50)}"
-        text = f"First to run out: {resource.noun} of {resource.subject}, {when}"
-        if runout.p50 > self._horizon_s / 86_400:  # Beyond the horizon, a runout does not limit the answer.
-            return _Statement(math.inf, text, is_warning=False)
-        return _Statement(runout.p50, f"{text}; then {resource.consequence}", is_warning=False)
-
-    def _list_shortages(self) -> list[str]:
-        """Return what does not fit today, without the Pending pods that are exceptions."""
-        excepted = {pods.workload for pods in self.headroom.exceptions if pods.kind != PINNED}
-        reasons = {fit.reason for fit in self._fits if fit.machine in excepted}
-        return [text for text in self._fit_summary.shortages if text not in reasons]
-
-    def _find_first_runout(self) -> Runout | None:
-        """Return the resource that runs out first, of those that the headroom has not dated."""
-        dated_nodes = {name for pool in self.headroom.pools if pool.date for name in pool.machines}
-        for runout in self._runouts:
-            resource = runout.resource
-            # DAYS is days per year. A "generic" size is a default estimate, not this cluster's.
-            if runout.p50 >= max(MOST_YEARS * DAYS, self._horizon_s / 86_400):
-                break
-            has_pool_date = (
-                resource.subject in dated_nodes
-                and resource.resource in RESOURCES
-                and resource.rests_on in ("measured", "synthetic")
-            )
-            has_own_date = any(
-                item.date and (item.subject, item.resource) == (resource.subject, resource.resource)
-                for item in self.headroom.exhaustions
-            )
-            if resource.fits and not resource.generic and not (has_pool_date or has_own_date):
-                return runout
-        return None
 
     def _list_fix_lines(self) -> list[str]:
         if self._sizing:
@@ -290,7 +239,7 @@ class Capacity(Result):
         notes = self._list_next_steps()
         _, *findings = self._statements
         notes += as_warnings(finding.text for finding in findings if finding.is_warning)
-        notes += as_warnings(f"Does not fit: {text}" for text in self._list_shortages()[1:])
+        notes += as_warnings(f"Does not fit: {text}" for text in self._outlook.shortages[1:])
         notes += mark_scope_notes(self.coverage)
         notes += [finding.text for finding in findings if not finding.is_warning]
         notes += as_warnings(f"Warning: {text}" for text in self._collect_warnings())

@@ -184,7 +184,10 @@ class ChainPlanner:
         """Return the chain that fails first after some steps, or any that fails by `first_day`."""
         design, last_day, first = self._resolve(steps), self._last_day, None
         for chain, level in levels.items():
-            if end := find_end_day(design, chain, level, last_day, CONFIDENCE, self._demand.growth_factor):
+            end = find_end_day(
+                design, chain, level, last_day, quantile=CONFIDENCE, growth=self._demand.growth_factor
+            )
+            if end:
                 first, last_day = (chain, end), end.days - 1
                 if end.days <= first_day:
                     break

@@ -286,7 +286,12 @@ class Sizing:
         design = resolve(topology, self.day)
         for service in topology.platform.chain_services:
             end = find_end_day(
-                design, service.main.name, None, self.last_day, CONFIDENCE, self.demand.growth_factor
+                design,
+                service.main.name,
+                None,
+                self.last_day,
+                quantile=CONFIDENCE,
+                growth=self.demand.growth_factor,
             )
             row = end and end.finding.deciding_row
             # Having only one replica must not reject a variant, or no variants of such a cluster could be compared.

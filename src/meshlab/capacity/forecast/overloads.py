@@ -56,7 +56,9 @@ def _rank(overload: Overload) -> tuple[Date, int, float]:
 
 
 def _find_overload(design: ResolvedDesign, service: str, last_day: int, growth: float) -> Overload | None:
-    fast, median, slow = (find_end_day(design, service, None, last_day, q, growth) for q in _QUANTILES)
+    fast, median, slow = (
+        find_end_day(design, service, None, last_day, quantile=q, growth=growth) for q in _QUANTILES
+    )
     end = median or fast
     if end is None:
         return None

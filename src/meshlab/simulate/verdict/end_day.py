@@ -39,6 +39,7 @@ def find_end_day(
     service: str,
     level: Level | None,
     last_day: int,
+    *,
     quantile: float = 0.5,
     growth: float = 1.0,
 ) -> EndDay | None:

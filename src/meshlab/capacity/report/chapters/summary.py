@@ -118,9 +118,10 @@ def _get_order_basis(results: Answers, sources: Sources) -> Basis:
 def build_sections(summary: Summary, results: Answers, sources: Sources) -> tuple[Section, Section]:
     """Return the page for whoever signs the order, and the first section of the appendix."""
     context = summary.context[:-1] if summary.orders else summary.context  # The orders table has both bills.
+    spaced_parts = tuple(part for line in context for part in (*line, " "))
     page: list[Block | None] = [
         *(Sentence(line, lead=True) for line in summary.headline),
-        Sentence(tuple(part for line in context for part in (*line, " "))[:-1]) if context else None,
+        Sentence(spaced_parts[:-1]) if context else None,
         summary.orders,
         *map(Sentence, summary.money),
         Figure("bill", ("Monthly bill",)),
