@@ -36,6 +36,7 @@ class Figures(NamedTuple):
     """What the choice depends on. `failed` is the share of requests that fail.
 
     `shortfall` is the sum of the chains' `Shortfall`. A design `is_worse` than today's if any chain is, for any group.
+    `usd` is the monthly bill, which the budget limits. `spread_usd` is the one-time cost per month of the horizon.
     """
 
     usd: float
@@ -44,6 +45,12 @@ class Figures(NamedTuple):
     keeps_promise: bool = True
     shortfall: int = 0
     is_worse: bool = False
+    spread_usd: float = 0.0
+
+    @property
+    def total_usd(self) -> float:
+        """The monthly price by which designs are compared, so that a saving must pay back within the horizon."""
+        return self.usd + self.spread_usd
 
 
 @dataclass(frozen=True)
@@ -73,6 +80,7 @@ def get_figures(design: ScoredDesign, today: ScoredDesign, scorer: Scorer) -> Fi
         is_worse=any(
             new.is_less_reliable_than(old) or new.list_slower_groups(old) for new, old in pairs.values()
         ),
+        spread_usd=scorer.spread(design.usd_once),
     )
 
 
@@ -102,11 +110,11 @@ def choose(designs: Sequence[Figures], budget: float, has_promise: bool) -> int 
     least = min(design.shortfall for design in allowed)
     allowed = [design for design in allowed if design.shortfall == least]
     if has_promise or budget == math.inf:  # Otherwise, the whole budget may be spent.
-        lowest_usd = min(design.usd for design in allowed)
-        allowed = [design for design in allowed if design.usd <= lowest_usd + _PRICE_TIE_USD]
+        lowest_usd = min(design.total_usd for design in allowed)
+        allowed = [design for design in allowed if design.total_usd <= lowest_usd + _PRICE_TIE_USD]
     fewest = min(design.failed for design in allowed)
     best = (design for design in allowed if design.failed <= fewest * NO_WORSE)
-    return designs.index(min(best, key=lambda design: (design.is_worse, design.p99_s, round(design.usd))))
+    return designs.index(min(best, key=lambda item: (item.is_worse, item.p99_s, round(item.total_usd))))
 
 
 def assess_certainty(
@@ -174,7 +182,7 @@ def _list_figures(
 def _is_as_good(design: Figures, winner: Figures) -> bool:
     """Return whether a design keeps the promise, and is close to the winner in failed requests and in price."""
     is_as_reliable = design.failed <= winner.failed * (1 + MATERIAL)
-    return design.keeps_promise and is_as_reliable and design.usd <= winner.usd * (1 + MATERIAL)
+    return design.keeps_promise and is_as_reliable and design.total_usd <= winner.total_usd * (1 + MATERIAL)
 
 
 def _split_wins(

@@ -15,6 +15,7 @@ from functools import cached_property
 from meshlab.capacity.cost.bill import compute_monthly_total
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.limits import Limits
+from meshlab.capacity.explore.measures import DAYS_PER_MONTH
 from meshlab.model import Topology
 from meshlab.model.resolved_design import ResolvedDesign, resolve
 from meshlab.simulate.availability.long_run import YearlyRequests, estimate_chain_year
@@ -98,7 +99,10 @@ def _passes(finding: Finding) -> bool:
 
 @dataclass(frozen=True)
 class ScoredDesign:
-    """A whole cluster with its figures. `changes` lead to it from the current one, and `unpriced` lists bill items."""
+    """A whole cluster with its figures. `unpriced` lists bill items.
+
+    `changes` lead to it from the current one, and `usd_once` is what they cost once.
+    """
 
     name: str
     topology: Topology
@@ -108,6 +112,7 @@ class ScoredDesign:
     failed_fraction: float
     keeps_promise: bool
     unpriced: tuple[str, ...] = ()
+    usd_once: float = 0.0
 
     @cached_property
     def p99_by_group(self) -> dict[str, float]:
@@ -170,6 +175,10 @@ class Scorer:
     def has_limits(self) -> bool:
         """Whether the user states a promise or a budget. Otherwise, the current design sets the requirements."""
         return self.has_promise or self.budget < math.inf
+
+    def spread(self, usd_once: float) -> float:
+        """Return a one-time cost as USD per month of the horizon."""
+        return usd_once * DAYS_PER_MONTH / max(self.last_day, 1)
 
     def prepare(self, topology: Topology) -> Topology:
         """Return what runs on the day. A client that lacks a fork counts as upgraded, or no design would help."""
