@@ -36,7 +36,7 @@ class Figures(NamedTuple):
     """What the choice depends on. `failed` is the share of requests that fail.
 
     `shortfall` is the sum of the chains' `Shortfall`. A design `is_worse` than today's if any chain is, for any group.
-    `usd` is the monthly bill, which the budget limits. `spread_usd` is the one-time cost per month of the horizon.
+    `usd` is the monthly bill, which the budget limits. `moving_usd` is the price of the move for each month.
     """
 
     usd: float
@@ -45,12 +45,12 @@ class Figures(NamedTuple):
     keeps_promise: bool = True
     shortfall: int = 0
     is_worse: bool = False
-    spread_usd: float = 0.0
+    moving_usd: float = 0.0
 
     @property
     def total_usd(self) -> float:
         """The monthly price by which designs are compared, so that a saving must pay back within the horizon."""
-        return self.usd + self.spread_usd
+        return self.usd + self.moving_usd
 
 
 @dataclass(frozen=True)
@@ -80,7 +80,7 @@ def get_figures(design: ScoredDesign, today: ScoredDesign, scorer: Scorer) -> Fi
         is_worse=any(
             new.is_less_reliable_than(old) or new.list_slower_groups(old) for new, old in pairs.values()
         ),
-        spread_usd=scorer.spread(design.usd_once),
+        moving_usd=design.moving_usd,
     )
 
 

@@ -15,7 +15,6 @@ from functools import cached_property
 from meshlab.capacity.cost.bill import compute_monthly_total
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.limits import Limits
-from meshlab.capacity.explore.measures import DAYS_PER_MONTH
 from meshlab.model import Topology
 from meshlab.model.resolved_design import ResolvedDesign, resolve
 from meshlab.simulate.availability.long_run import YearlyRequests, estimate_chain_year
@@ -101,7 +100,7 @@ def _passes(finding: Finding) -> bool:
 class ScoredDesign:
     """A whole cluster with its figures. `unpriced` lists bill items.
 
-    `changes` lead to it from the current one, and `usd_once` is what they cost once.
+    `changes` lead to it from the current one, and `moving_usd` is what the move adds to each month of the horizon.
     """
 
     name: str
@@ -112,7 +111,7 @@ class ScoredDesign:
     failed_fraction: float
     keeps_promise: bool
     unpriced: tuple[str, ...] = ()
-    usd_once: float = 0.0
+    moving_usd: float = 0.0
 
     @cached_property
     def p99_by_group(self) -> dict[str, float]:
@@ -175,10 +174,6 @@ class Scorer:
     def has_limits(self) -> bool:
         """Whether the user states a promise or a budget. Otherwise, the current design sets the requirements."""
         return self.has_promise or self.budget < math.inf
-
-    def spread(self, usd_once: float) -> float:
-        """Return a one-time cost as USD per month of the horizon."""
-        return usd_once * DAYS_PER_MONTH / max(self.last_day, 1)
 
     def prepare(self, topology: Topology) -> Topology:
         """Return what runs on the day. A client that lacks a fork counts as upgraded, or no design would help."""
