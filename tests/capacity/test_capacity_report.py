@@ -13,11 +13,9 @@ from report_page import find_markdown_numbers, find_numbers, parse_page
 
 import meshlab
 from meshlab.capacity.cost import monthly_cost
-from meshlab.capacity.explore import Limits, explore, parse_limits
 from meshlab.capacity.report import (
     Answers,
     Report,
-    Table,
     capacity_plan,
     compute_answers,
     html,
@@ -47,8 +45,7 @@ def analysis() -> Answers:
 
 @pytest.fixture(scope="module")
 def report(analysis: Answers) -> Report:
-    exploration = explore(reference(), ["spare-workers=0,1"], limits=Limits(horizon=12), samples=SAMPLES)
-    return capacity_plan(analysis, design="reference.yaml", exploration=exploration)
+    return capacity_plan(analysis, design="reference.yaml")
 
 
 @pytest.fixture(scope="module")
@@ -135,10 +132,7 @@ def test_page_is_deterministic_per_seed(report: Report, page: str) -> None:
         result = compute_answers(
             cluster, samples=SAMPLES, growth=1.5, load=50.0, horizon=HORIZON_S, seed=seed
         )
-        exploration = explore(
-            cluster, ["spare-workers=0,1"], limits=Limits(horizon=12), samples=SAMPLES, seed=seed
-        )
-        return html(capacity_plan(result, design="reference.yaml", exploration=exploration))
+        return html(capacity_plan(result, design="reference.yaml"))
 
     assert render(0) == page
     assert render(1) != page
@@ -212,36 +206,6 @@ def test_spec_text_is_escaped(analysis: Answers) -> None:
     plan = capacity_plan(evil, design="a<b>|c.yaml")
     assert "<script>" not in html(plan) and "<b>" not in html(plan)
     assert "<script>" not in markdown(plan) and "a<b>|c" not in markdown(plan)
-
-
-def test_search_section_marks_the_recommended_design(report: Report) -> None:
-    titles = [section.title for section in report.sections]
-    [table] = [b for b in report.sections[titles.index("Design search")].blocks if isinstance(b, Table)]
-    assert [to_plain_text(row[0]) for row in table.rows] == ["today", "spare-workers=1"]
-    assert to_plain_text(table.rows[1][-1]) == "recommended"
-
-
-def test_report_lists_constraints_and_rejections(analysis: Answers) -> None:
-    constraints = parse_limits(12, 2_385, ["etcd=0.99"], ["etcd-put=20ms"], ["etcd"])
-    exploration = explore(
-        reference(), ["masters=3,5", "zones=3,regions"], limits=constraints, load=100.0, samples=SAMPLES
-    )
-    plan = capacity_plan(analysis, design="reference.yaml", exploration=exploration)
-    limits = plan.sources["plan setting: limits"].value
-    assert all(limit in limits for limit in ("99.0", "20 ms", "2,385", "12 months"))
-    rejected = {
-        to_plain_text(row[0]): [to_plain_text(cell) for cell in row[1:]]
-        for row in get_table_rows(plan, "3 of 4 designs are rejected")
-    }
-    assert {name: (primary, others) for name, (primary, _, others) in rejected.items()} == {
-        "masters=5": ("budget", ""),
-        "zones=regions": ("max-latency etcd-put", ""),
-        "masters=5, zones=regions": ("max-latency etcd-put", "budget"),
-    }
-    assert "budget of 2,385" in rejected["masters=5"][1]
-    page = parse_page(html(plan))
-    assert find_numbers(" ".join(page.unlinked_text)) == []
-    assert find_markdown_numbers(markdown(plan)) == [(x.text, x.target[1:]) for x in page.links if x.number]
 
 
 def test_comparison_shows_only_changed_metrics(tmp_path: Path) -> None:

@@ -7,8 +7,6 @@ import pytest
 from fakes.priced_clusters import make_busy_reference
 from meshlab.capacity.explore import Exploration, explore, parse_limits
 from meshlab.capacity.explore.formatting import count_rejections, format_recommendation, format_rejections
-from meshlab.capacity.report import Answers, capacity_plan, compute_answers
-from meshlab.model.spec import reference
 
 MAX_LINE_LENGTH = 200
 """Two terminal lines, or three in a narrow terminal."""
@@ -20,11 +18,6 @@ def infeasible() -> Exploration:
     return explore(
         make_busy_reference(), ["masters=3,5", "spare-workers=0,1"], limits=constraints, samples=400
     )
-
-
-@pytest.fixture(scope="module")
-def analysis() -> Answers:
-    return compute_answers(reference(), samples=200)
 
 
 def test_closest_design_has_fewest_violations(infeasible: Exploration) -> None:
@@ -54,36 +47,3 @@ def test_output_lines_stay_short(infeasible: Exploration) -> None:
     )
     assert "worker-1's memory" in lines[2] and "within 23." in lines[2]
     assert max(len(line) for line in [*lines, *format_rejections(infeasible)]) <= MAX_LINE_LENGTH
-
-
-def test_summary_reports_no_feasible_design(infeasible: Exploration, analysis: Answers) -> None:
-    cells = build_summary_table(analysis, infeasible)["Which design?"]
-    assert cells[0] == "✖ none"
-    assert cells[1].startswith("None of 4 designs")
-    assert all(miss.reason in cells[1] for miss in infeasible.today.missed_limits)
-
-
-def test_summary_names_design_with_gain_and_cost(analysis: Answers) -> None:
-    exploration = explore(
-        reference(), ["spare-workers=0,1"], limits=parse_limits(12, None, [], [], []), samples=400
-    )
-    comparison = exploration.recommendation.comparison
-    assert comparison is not None
-    mark, line = build_summary_table(analysis, exploration)["Which design?"]
-    assert mark == "▲ another"
-    assert all(
-        part in line
-        for part in ("spare-workers=1", "42 min (", "solana", f"{comparison.costs.mid:+,.0f} USD")
-    )
-    stay = explore(reference(), ["masters=3,5"], limits=parse_limits(12, None, [], [], []), samples=400)
-    assert build_summary_table(analysis, stay)["Which design?"][0] == "● as it is"
-
-
-def test_summary_flags_search_from_other_design(analysis: Answers) -> None:
-    other = explore(reference().without("worker-3"), ["masters=3,5"], samples=300)
-    assert "a different design" in build_summary_table(analysis, other)["Which design?"][1]
-
-
-def build_summary_table(results: Answers, exploration: Exploration) -> dict[str, tuple[str, str]]:
-    rows = capacity_plan(results, exploration=exploration).summary.list_rows()
-    return {question: (mark, answer) for question, mark, answer in rows}

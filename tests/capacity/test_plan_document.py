@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 from report_page import parse_page
 
-from meshlab.capacity.explore import Exploration, Limits, explore
 from meshlab.capacity.provenance import describe, split_source
 from meshlab.capacity.report import (
     Answers,
@@ -42,16 +41,10 @@ def analysis() -> Answers:
 
 
 @pytest.fixture(scope="module")
-def exploration() -> Exploration:
-    return explore(reference(), ["spare-workers=0,1"], limits=Limits(horizon=12), samples=300)
-
-
-@pytest.fixture(scope="module")
-def plan(analysis: Answers, exploration: Exploration) -> Report:
+def plan(analysis: Answers) -> Report:
     return capacity_plan(
         analysis,
         design="reference.yaml",
-        exploration=exploration,
         signed=Signature(date(2026, 3, 5), "A. Ng"),
     )
 
@@ -63,9 +56,7 @@ def test_header_has_date_author_and_version(plan: Report, analysis: Answers) -> 
     assert "<b>" not in html(capacity_plan(analysis, signed=Signature(date(2026, 3, 5), "<b>")))
 
 
-def test_summary_leads_with_fix_gain_and_cost(
-    plan: Report, exploration: Exploration, analysis: Answers
-) -> None:
+def test_summary_leads_with_fix_gain_and_cost(plan: Report, analysis: Answers) -> None:
     answer, fix = plan.sections[0].blocks[:2]
     assert isinstance(fix, Sentence) and fix.lead
     assert to_plain_text(answer.line) == f"{analysis.sizing.headroom.answer}."
@@ -74,22 +65,18 @@ def test_summary_leads_with_fix_gain_and_cost(
     )
     assert min(order.order_by for order in analysis.schedule.orders) == analysis.schedule.day
     assert analysis.schedule.urgent.brief in to_plain_text(fix.line)
-    [row] = [row for row in plan.sections[2].blocks[0].rows if "spare-workers=1" in to_plain_text(row[1])]
-    assert "42 min" in to_plain_text(row[2])
-    assert to_plain_text(row[3]) == f"{exploration.recommendation.comparison.costs.mid:+,.0f}"
 
 
-def test_changes_list_fix_then_design_then_risks(plan: Report, analysis: Answers) -> None:
+def test_changes_list_fix_then_risks(plan: Report, analysis: Answers) -> None:
     section = plan.sections[2]
     assert section.title == "Recommended changes"
     [table] = [block for block in section.blocks if isinstance(block, Table)]
     rows = [[to_plain_text(cell) for cell in row] for row in table.rows]
     assert [row[0] for row in rows] == [str(n) for n in range(1, MAX_ACTIONS + 1)]
     assert rows[0][1] == PLACE_ORDERS
-    assert "spare-workers=1" in rows[1][1]
-    assert analysis.findings[0].message in rows[2][2] and rows[2][3] == "not priced"
+    assert analysis.findings[0].message in rows[1][2] and rows[1][3] == "not priced"
     risks = rank_risks(analysis, Sources(analysis.topology, "reference.yaml"))
-    assert f"; {2 + len(risks) - MAX_ACTIONS} more " in to_plain_text(table.caption)
+    assert f"; {1 + len(risks) - MAX_ACTIONS} more " in to_plain_text(table.caption)
 
 
 def test_report_has_no_internal_jargon(plan: Report) -> None:

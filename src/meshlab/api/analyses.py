@@ -176,7 +176,7 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
         against
             Other designs to compare with, by label. With only one, page 1 is the decision to move to it.
         comparison
-            A result of `explore` to include.
+            A result of `explore` to include. Without `against`, page 1 is the move to the design that it recommends.
         samples, seed
             Number of Monte Carlo samples, and the random seed.
         overwrite
@@ -196,7 +196,6 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
         from meshlab.api.analysis.report import CapacityReport
 
         horizon_s = arguments.parse_horizon(horizon)
-        exploration = comparison.exploration if comparison else None
         against = arguments.check_mapping("against", against, "{'bigger': other_cluster}")
         if not all(isinstance(design, Topology) for design in against.values()):
             raise InputError.single("against", "each value must be a cluster", "{'bigger': other_cluster}")
@@ -205,7 +204,7 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
             files,
             horizon_s,
             against,
-            exploration,
+            comparison,
             samples=samples,
             seed=seed,
             budget=budget,

@@ -76,7 +76,9 @@ class DesignSearch(Comparison):
         self._samples = samples
         self._baseline_samples = baseline_samples
         self._seed = seed
-        self._paths = SearchPaths(search, seed)
+        self._paths = SearchPaths(
+            self._list_topologies(), search.scorer.day, search.scorer.last_day * _DAY_S, seed
+        )
         certainty = search.certainty
         self.next_step = search.steps[0].name if search.steps else None
         self.win_share = certainty.wins if certainty else None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import date
 from numbers import Integral
 from typing import TYPE_CHECKING
@@ -13,7 +13,7 @@ from meshlab.base.messages.sanitize import format_count, join_names
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
 from meshlab.capacity.explore.chain_servers import list_errors
-from meshlab.capacity.explore.chains.search import ChainSearch
+from meshlab.capacity.explore.designs import CURRENT_DESIGN_NAME
 from meshlab.capacity.moving.move import Move, Stage, plan_move
 from meshlab.capacity.report.chapters.move import Decision, StageText
 from meshlab.model import InputError, Machine, Topology
@@ -26,7 +26,6 @@ from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
 if TYPE_CHECKING:
     import pandas as pd
 
-_DAY_S = 86_400
 _COLUMNS = {
     "stage": int,
     "change": str,
@@ -41,23 +40,25 @@ _REPLICA_FIELDS = ("machines", "replicas", "replica-names")
 class SearchPaths:
     """The moves from the current design to the others of a search. Each is planned when it is first needed."""
 
-    def __init__(self, search: ChainSearch, seed: int) -> None:
-        self._search = search
-        self._sampler = PriceSampler(DEFAULT_SAMPLE_COUNT, seed, topology=search.today.topology)
+    def __init__(self, designs: Mapping[str, Topology], day: date, horizon_s: float, seed: int) -> None:
+        self._designs = designs
+        self._day = day
+        self._horizon_s = horizon_s
+        self._sampler = PriceSampler(DEFAULT_SAMPLE_COUNT, seed, topology=designs[CURRENT_DESIGN_NAME])
         self._moves: dict[str, Move] = {}
 
     def get_move(self, name: str) -> Move:
         if name not in self._moves:
-            today, chosen = self._search.today.topology, self._search.designs[name].topology
-            self._moves[name] = plan_move(today, chosen, self._search.scorer.day, self._sampler)
+            today, chosen = self._designs[CURRENT_DESIGN_NAME], self._designs[name]
+            self._moves[name] = plan_move(today, chosen, self._day, self._sampler)
         return self._moves[name]
 
     def build_frame(self, name: str) -> pd.DataFrame:
         """Return one row for each stage of the move to a design."""
-        move, horizon_s = self.get_move(name), self._search.scorer.last_day * _DAY_S
+        move = self.get_move(name)
         rows = []
         for number, stage in enumerate(move.stages, 1):
-            actions, edits, problems = _describe_stage(stage, move.chosen, horizon_s)
+            actions, edits, problems = _describe_stage(stage, move.chosen, self._horizon_s)
             figures = (stage.duration_days, stage.usd_per_month, stage.usd_once)
             rows.append((number, "; ".join((*actions, *edits)), *figures, "; ".join(problems)))
         return build_frame(rows, _COLUMNS)

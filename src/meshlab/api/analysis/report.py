@@ -17,10 +17,11 @@ from meshlab.base.environment.manual import resolve_references
 from meshlab.base.messages.warning_note import WarningNote
 from meshlab.base.reporting.html import keep_dates_whole, render
 from meshlab.capacity.evaluated_design import Conditions
-from meshlab.capacity.explore import Exploration
+from meshlab.capacity.explore.designs import CURRENT_DESIGN_NAME
 from meshlab.capacity.progress import Progress
 from meshlab.capacity.report import Signature, capacity_plan, compute_answers, document, formatting
 from meshlab.capacity.report.chapters import actions
+from meshlab.capacity.report.chapters.search import SearchText
 from meshlab.capacity.report.chapters.tables import TextTable
 from meshlab.capacity.report.text import format_risks
 from meshlab.model import InputError, Topology
@@ -31,12 +32,20 @@ from meshlab.views.progress_bar import NotebookProgressBar
 if TYPE_CHECKING:
     import pandas as pd
 
+    from meshlab.api.analysis.designs import Comparison
+
+
+def _tabulate(caption: str, frame: pd.DataFrame) -> TextTable:
+    frame = frame.reset_index()
+    return TextTable(caption, tuple(frame.columns), list(frame.itertuples(index=False)))
+
 
 class CapacityReport(Result):
     """The orders, the bill, the main risks and a verdict per question. Returned by `Cluster.report`.
 
     `horizon` is in seconds, `growth` multiplies all growth rates, and `load` is in requests per second.
     `against` holds other designs to compare with, by label. With only one, the plan opens with the move to it.
+    Without any, it opens with the move that the `search` recommends.
 
     Attributes
     ----------
@@ -56,7 +65,7 @@ class CapacityReport(Result):
         files: Sequence[str | Path],
         horizon: float,
         against: Mapping[str, Topology],
-        exploration: Exploration | None,
+        search: Comparison | None,
         *,
         samples: int,
         seed: int,
@@ -83,6 +92,12 @@ class CapacityReport(Result):
                 raise InputError.single(path.parent, f"cannot be created: {error.strerror}") from None
             check_output(path)
         self.pages: tuple[WrittenPlan, ...] = ()
+        searched, choices = None, self._against
+        if search:
+            designs = _tabulate(search.title, search._display_frame())
+            searched = SearchText(search.recommended, designs, tuple(search.notes))
+            if not choices and search.recommended and search.recommended != CURRENT_DESIGN_NAME:
+                choices = {search.recommended: search.design(search.recommended)}
         with NotebookProgressBar("Computing the capacity plan") as bar:
             progress = progress or bar.update
             results = compute_answers(
@@ -97,8 +112,8 @@ class CapacityReport(Result):
                 progress=progress,
             )
             decision = None
-            if len(self._against) == 1:
-                [(label, chosen)] = self._against.items()
+            if len(choices) == 1:
+                [(label, chosen)] = choices.items()
                 conditions = Conditions(horizon, growth, load, samples=samples, seed=seed)
                 decision = build_decision(
                     topology,
@@ -113,7 +128,7 @@ class CapacityReport(Result):
                     results,
                     self.files,
                     design=spec_name,
-                    exploration=exploration,
+                    searched=searched,
                     comparison=self._tabulate_comparison(),
                     decision=decision,
                     signed=signature,
@@ -122,7 +137,7 @@ class CapacityReport(Result):
                 )
                 self._report = self.pages[0].report
             else:
-                self._report = capacity_plan(results, exploration=exploration, decision=decision)
+                self._report = capacity_plan(results, searched=searched, decision=decision)
         self.sizing = results.sizing
         self.schedule = results.schedule
         self.group_promises = results.promises
@@ -138,8 +153,7 @@ class CapacityReport(Result):
     def _tabulate_comparison(self) -> TextTable | None:
         if self.comparison is None:
             return None
-        frame = self.comparison._split_rows().shown.reset_index()
-        return TextTable(self.comparison.title, tuple(frame.columns), list(frame.itertuples(index=False)))
+        return _tabulate(self.comparison.title, self.comparison._split_rows().shown)
 
     @property
     def title(self) -> str:

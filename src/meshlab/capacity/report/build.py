@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from meshlab.capacity.explore import Exploration
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
 from meshlab.capacity.report.chapters import (
@@ -33,7 +32,7 @@ def capacity_plan(
     *,
     design: str = "",
     note: str = "",
-    exploration: Exploration | None = None,
+    searched: search.SearchText | None = None,
     comparison: TextTable | None = None,
     decision: move.Decision | None = None,
     signed: Signature | None = None,
@@ -48,7 +47,7 @@ def capacity_plan(
         The name under which the spec is cited, usually its file name. By default, the topology's name.
     note
         A description of how the design differs from that file.
-    exploration
+    searched
         A design search to include.
     comparison
         The table of `meshlab.compare` for this design and others, with its headline as the caption.
@@ -59,7 +58,7 @@ def capacity_plan(
     """
     sources = Sources(results.topology, design or results.topology.name, results.day)
     risks = rank_risks(results, sources)
-    opening = summary.summarise(results, sources, exploration, risks)
+    opening = summary.summarise(results, sources, searched, risks)
     first_page, appendix = summary.build_sections(opening, results, sources)
     front: tuple[Section | None, ...] = (first_page,)
     if decision:
@@ -71,12 +70,12 @@ def capacity_plan(
     candidates = (
         *front,
         appendix,
-        actions.build_section(results, sources, exploration, risks),
+        actions.build_section(results, sources, risks),
         redundancy.build_section(results, sources),
         capacity.build_section(results, sources),
         cost.build_section(results, sources),
         _build_comparison_section(comparison, sources) if comparison else None,
-        search.build_section(exploration, sources) if exploration else None,
+        search.build_section(searched, sources) if searched else None,
         availability.build_section(results, sources),
         availability.build_quorum_section(results, sources),
         latency.build_section(results, sources),

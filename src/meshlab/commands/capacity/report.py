@@ -64,7 +64,7 @@ def report(
 ) -> None:
     """Write a capacity plan with its sources. Example: `meshlab report cluster.yaml -o plan.html`
 
-    With `--vary`, it also compares design variants, as `explore` does.
+    With `--vary`, it compares design variants as `explore` does, and opens with the move to the best one.
     """
     from meshlab.api import arguments
     from meshlab.api.analysis.report import CapacityReport
@@ -93,9 +93,9 @@ def report(
     alternative_designs = {
         path.stem: search.attach_inputs(load_topology(path), on, **input_options) for path in against or []
     }
-    exploration = None
+    variants = None
     if vary:
-        exploration = search.run_search(
+        variants = search.run_search(
             topology,
             vary,
             on,
@@ -108,14 +108,14 @@ def report(
             seed=seed,
             baseline_samples=samples,
             log_progress=verbose or as_json,
-        ).exploration
+        )
     with errors_as_options(), progress_bar("planning") as progress:
         result = CapacityReport(
             topology,
             [output],
             horizon_s,
             alternative_designs,
-            exploration,
+            variants,
             samples=samples,
             seed=seed,
             growth=growth,

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 from meshlab.base.errors import InputError
 from meshlab.base.folders import write_document
 from meshlab.base.reporting.blocks import Figure, Number, to_plain_text
-from meshlab.capacity.explore import Exploration
 from meshlab.capacity.progress import Progress, StepCounter
 from meshlab.capacity.report import Answers, Report, Signature, capacity_plan, html, markdown
 from meshlab.capacity.report.chapters.move import Decision
+from meshlab.capacity.report.chapters.search import SearchText
 from meshlab.capacity.report.chapters.tables import TextTable
 from meshlab.views.state_badges import render_png, render_svg_image
 
@@ -56,7 +56,7 @@ def write_plans(
     *,
     design: str = "",
     note: str = "",
-    exploration: Exploration | None = None,
+    searched: SearchText | None = None,
     comparison: TextTable | None = None,
     decision: Decision | None = None,
     signed: Signature | None = None,
@@ -76,7 +76,7 @@ def write_plans(
         answers,
         design=design,
         note=note,
-        exploration=exploration,
+        searched=searched,
         comparison=comparison,
         decision=decision,
         signed=signed,

@@ -7,10 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from meshlab.capacity.explore import Exploration
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
-from meshlab.capacity.report.chapters import redundancy, search
+from meshlab.capacity.report.chapters import redundancy
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import Row, to_row
 from meshlab.capacity.report.document import Number, Risk, Section, Sentence, Table, numbered
@@ -21,13 +20,10 @@ NOT_PRICED = "not priced"
 PLACE_ORDERS = "Place the orders of the purchase schedule"
 
 
-def build_section(
-    results: Answers, sources: Sources, exploration: Exploration | None, risks: Sequence[Risk]
-) -> Section:
-    """Return the N+1 fix, the design that a search recommends, and then an action for each risk."""
+def build_section(results: Answers, sources: Sources, risks: Sequence[Risk]) -> Section:
+    """Return the N+1 fix, and then an action for each risk."""
     actions = [
         *_propose_n_plus_one_fix(results, sources),
-        *(_propose_searched_design(results, exploration, sources) if exploration else ()),
         *(to_row(risk.action, risk.line, NOT_PRICED) for risk in risks),
     ]
     if not actions:
@@ -49,19 +45,3 @@ def _propose_n_plus_one_fix(results: Answers, sources: Sources) -> Iterator[Row]
     if fix.monthly is not None:
         price = Number(formatting.format_cost_change(fix.monthly, is_lower_bound=bool(fix.unpriced)), basis)
     yield to_row(PLACE_ORDERS, numbered(results.sizing.goal, basis), price)
-
-
-def _propose_searched_design(results: Answers, exploration: Exploration, sources: Sources) -> Iterator[Row]:
-    name = exploration.recommendation.design
-    if name is None or exploration[name].design.is_today:
-        return
-    fix = results.sizing.fix
-    if fix and exploration[name].design.topology == fix.apply(results.topology):
-        return  # already listed
-    basis = search.get_basis(exploration, sources)
-    reason = search.describe_saved_downtime(exploration, sources)
-    if violation := exploration.today.rejected:
-        reason += numbered(f"; current design: {violation.reason}", basis)
-    extra_cost = search.format_extra_cost(exploration)
-    action = numbered(f"Use {search.describe_design(exploration[name].design)}", basis)
-    yield to_row(action, reason, Number(extra_cost, basis) if extra_cost else NOT_PRICED)

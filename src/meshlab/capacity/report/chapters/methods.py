@@ -87,13 +87,8 @@ METHODS = {
     ),
     "explore": Method(
         "Design search",
-        "Every combination of options is evaluated for exact availability, p99 latency (idle or at the requested "
-        "load, one request type at a time), time until a resource runs out, and cost. All designs share the same "
-        "random numbers, which narrows the intervals of their differences. A design that misses a requirement is "
-        "rejected; the reason shown is insufficient capacity, an unknown price, overload, or else the requirement "
-        "missed by most. A design is Pareto-optimal if no other is better on one measure and no worse on the "
-        "rest. The recommendation is the best uptime per dollar without regressions or, if the current design "
-        "misses a requirement, the cheapest fix.",
+        "Each design is evaluated by the methods of this plan, from the same samples, as `meshlab explore` does. The "
+        "notes of the search give the reason for its choice.",
     ),
     "compare": Method(
         "Design comparison",

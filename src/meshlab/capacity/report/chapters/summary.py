@@ -9,7 +9,6 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.capacity.chains import list_unknown_inputs
-from meshlab.capacity.explore import Exploration
 from meshlab.capacity.forecast.demand import RESOURCES
 from meshlab.capacity.purchasing.ledger import build_ledger
 from meshlab.capacity.purchasing.schedule import summarize_purchases
@@ -26,6 +25,7 @@ from meshlab.capacity.report.chapters import (
     verdict,
 )
 from meshlab.capacity.report.chapters.risks import select_main_risks
+from meshlab.capacity.report.chapters.search import SearchText
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import to_row
 from meshlab.capacity.report.document import (
@@ -55,7 +55,7 @@ _MAX_LISTED_ORDERS = 4
 
 
 def summarise(
-    results: Answers, sources: Sources, exploration: Exploration | None, risks: Sequence[Risk]
+    results: Answers, sources: Sources, search: SearchText | None, risks: Sequence[Risk]
 ) -> Summary:
     """Return the plan's answer."""
     sizing, schedule = results.sizing, results.schedule
@@ -82,7 +82,7 @@ def summarise(
         Verdict("Is there N+1 capacity?", "", (verdict.assess_n_plus_one(results),), answer_line),
         Verdict("What is the fix?", "", (fix_mark,), fix),
         verdict.assess_priority(results, risks, fix, sources),
-        *verdict.list_verdicts(results, sources, exploration),
+        *verdict.list_verdicts(results, sources, search),
     )
     money = schedule.notes
     if SAMPLE_USAGE_NOTE in results.topology.inputs.notes:

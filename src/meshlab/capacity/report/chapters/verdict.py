@@ -12,8 +12,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from meshlab.capacity.explore import Exploration
-from meshlab.capacity.explore.formatting import format_answer
+from meshlab.capacity.explore.designs import CURRENT_DESIGN_NAME
 from meshlab.capacity.forecast.summary import find_shortfalls
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
@@ -48,7 +47,7 @@ class Assessment(NamedTuple):
     answer: Line
 
 
-def list_verdicts(results: Answers, sources: Sources, exploration: Exploration | None) -> list[Verdict]:
+def list_verdicts(results: Answers, sources: Sources, searched: search.SearchText | None) -> list[Verdict]:
     """Return the verdicts that apply to this design."""
     scope = results.design.coverage
     verdicts = []
@@ -59,7 +58,7 @@ def list_verdicts(results: Answers, sources: Sources, exploration: Exploration |
             verdict = Verdict(question, topic, (assessment.mark,), assessment.answer)
             verdicts.append(_qualify_partial_result(verdict) if gaps else verdict)
 
-    best_design = _assess_search(results, exploration, sources) if exploration else None
+    best_design = _assess_search(searched, sources) if searched else None
     speed = _assess_latency(results, sources)
     # Pages omit a verdict without a topic. The control plane's latencies matter only if they are a problem.
     speed_topic = "Fast enough" if speed and speed.mark in (BAD, AT_RISK) else ""
@@ -259,20 +258,7 @@ def _assess_cost(results: Answers, sources: Sources) -> Assessment:
     return Assessment("● known", answer)
 
 
-def _assess_search(results: Answers, exploration: Exploration, sources: Sources) -> Assessment:
-    basis = search.get_basis(exploration, sources)
-    recommendation = exploration.recommendation
-    answer = numbered(format_answer(exploration), basis)
-    if recommendation.design is None:
-        mark = _NO_DESIGN
-        reasons = recommendation.nearest.reasons if recommendation.nearest else ()
-        answer += numbered(f": {'; '.join(reasons)}", basis)
-    elif exploration[recommendation.design].design.is_today:
-        mark = "● as it is"
-    else:
-        mark = "▲ another"
-        answer += (": ", *search.describe_saved_downtime(exploration, sources))
-    if exploration.today.design.topology != results.topology:
-        monthly = f"{formatting.money(exploration.today.measures.cost_mid)} USD per month"
-        answer += (". The search started from a different design, which costs ", Number(monthly, basis))
-    return Assessment(mark, answer)
+def _assess_search(searched: search.SearchText, sources: Sources) -> Assessment:
+    marks = {None: _NO_DESIGN, CURRENT_DESIGN_NAME: "● as it is"}
+    answer = numbered(searched.designs.caption, search.get_basis(searched, sources))
+    return Assessment(marks.get(searched.recommended, "▲ another"), answer)
