@@ -78,7 +78,7 @@ def list_variable_chains(topology: Topology, day: date) -> list[str]:
 
 
 class ChainOptions:
-    """What can be changed about one chain of the demand's design. New servers should last for `last_day` days.
+    """What can be changed about one chain of the demand's design. `last_day` is the horizon in days.
 
     Attributes
     ----------
@@ -117,7 +117,8 @@ class ChainOptions:
         self._dedicated = [r.machine for r in self.today.replicas if r.machine.name not in shared]
         """Today's servers that run no other workload."""
         self._min_replicas = service.needed
-        self._proxies = (None, self.today.proxy, _suggest_proxy(topology, service.main, self.today.proxy))
+        self._proxies = (self.today.proxy, _suggest_proxy(topology, service.main, self.today.proxy))
+        """The owner's proxy is never removed, because the scores do not show what it does in a spike."""
         self._required = _list_named_elsewhere(topology, self._existing[1:])
         """The members, other than the main one, that have to keep a replica."""
         deployable = [w for w in self.members.values() if w is new_member or is_deployable(topology, w)]
@@ -136,7 +137,7 @@ class ChainOptions:
             if name not in design:  # It has no replica yet, so it stands in for the main workload.
                 workload = replace(workload, name=main.name, machines=main.machines, replicas=main.replicas)
                 design = design.with_component(workload)
-            catalogue = ServerCatalogue(demand, design, last_day, sampler)
+            catalogue = ServerCatalogue(demand, design, last_day, sampler, matches_current=True)
             for server, usd in catalogue.list_priced(workload).items():
                 servers[server._replace(workload=name)] = usd
         return servers
@@ -242,9 +243,7 @@ class ChainOptions:
             if replica.workload != old[name].workload:
                 changes.append(f"switch {layout.chain} on {name} to {self._name_clients(replica.workload)}")
         if layout.proxy != self.today.proxy:
-            if not layout.proxy:
-                changes.append(f"remove the proxy for {layout.chain}")
-            elif self.today.proxy:
+            if self.today.proxy:
                 changes.append(f"tune the proxy for {layout.chain}")
             else:
                 changes.append(f"add a proxy for {layout.chain}")

@@ -6,7 +6,8 @@ An offer is a server that can be rented at a site. A `NewReplica` runs on its ma
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import timedelta
 from functools import cached_property
@@ -34,6 +35,7 @@ from meshlab.review.table import review
 
 _MIN_LASTING_DAYS = 731
 """A smaller machine lasts at least for the default horizon of `check`."""
+_LIFETIME_STEP_DAYS = 30
 _SLOW_WARNINGS = ("chain-api-public", "chain-load-margin", "chain-proxy-limit")
 """These review rules report no errors, and take most of a review's time."""
 
@@ -72,10 +74,21 @@ class ServerCatalogue:
     """Lists the servers for further replicas in `design`, which is the demand's or a variant of it.
 
     A server should hold its replica for `last_day` days. Where none does, one that holds it today is listed.
+    With `matches_current`, it must hold the replica for as long as the chain's own servers do, up to `last_day`.
+    That does not depend on the other offers, so a further offer never displaces a cheaper one.
     No new server has fewer cores than the client's minimum, even if today's servers or the pod's limit do.
     """
 
-    def __init__(self, demand: ClusterDemand, design: Topology, last_day: int, sampler: PriceSampler) -> None:
+    def __init__(
+        self,
+        demand: ClusterDemand,
+        design: Topology,
+        last_day: int,
+        sampler: PriceSampler,
+        *,
+        matches_current: bool = False,
+    ) -> None:
+        self._matches_current = matches_current
         self._demand = demand
         self._design = design
         self._last_day = last_day
@@ -100,8 +113,9 @@ class ServerCatalogue:
             if not self._find_obstacle(replica, days=0):
                 spares[replica] = self._price(replica)
         new = {}
+        lifetimes = self._list_lifetimes(workload)
         for site in get_stated_components(self._design, Site):
-            for replica in self._list_at(site, workload):
+            for replica in self._list_at(site, workload, lifetimes):
                 new[replica] = self._price(replica)
         priced = {replica: usd for replica, usd in new.items() if math.isfinite(usd)}
         return spares | (priced or new)
@@ -112,8 +126,24 @@ class ServerCatalogue:
         if not machines:
             has_offers = list_offers(self._design, site.name)
             return "no offer there has enough cores and memory" if has_offers else "it has no `offers`"
-        obstacles = [self._find_obstacle(NewReplica(workload.name, m, is_bought=True), 0) for m in machines]
+        days = min(self._list_lifetimes(workload))
+        obstacles = [
+            self._find_obstacle(NewReplica(workload.name, m, is_bought=True), days) for m in machines
+        ]
         return obstacles[-1] if all(obstacles) else "a server there has no price"
+
+    def _list_lifetimes(self, workload: Workload) -> list[int]:
+        """Return the days for which a new server must hold its replica, starting with the preferred number."""
+        if not self._matches_current:
+            return [self._last_day, 0]
+
+        def is_short(days: int) -> bool:
+            checks = fits(self._design, self._demand.day + timedelta(days))
+            return any(fit.machine in workload.machines and not fit.fits for fit in checks)
+
+        lifetimes = [*range(0, self._last_day, _LIFETIME_STEP_DAYS), self._last_day]
+        first_short = bisect_left(lifetimes, True, lo=1, key=is_short)
+        return [lifetimes[first_short - 1]]
 
     def _is_set_up_for(self, workload: Workload, worker: Machine) -> bool:
         """Return whether a worker has the taints, the kind of address and the firewalls of one of a chain's servers."""
@@ -129,14 +159,14 @@ class ServerCatalogue:
         [change] = price_changes(self._design, [WorkerChange(replicas=(replica,))], self._sampler)
         return math.inf if change.monthly is None else round(change.monthly)
 
-    def _list_at(self, site: Site, workload: Workload) -> list[NewReplica]:
-        """Return the cheapest new server of each kind at a site: those that last, or else those that fit today."""
+    def _list_at(self, site: Site, workload: Workload, lifetimes: Sequence[int]) -> list[NewReplica]:
+        """Return the cheapest new server of each kind at a site, for the first of the `lifetimes` that has any."""
         replicas = [NewReplica(workload.name, m, is_bought=True) for m in self._iter_machines(site, workload)]
         if not list_stated_offers(self._design, site.name):  # Offers come in the order of their prices.
             replicas.sort(
                 key=lambda replica: (self._price(replica), replica.machine.cores, replica.machine.memory)
             )
-        for days in (self._last_day, 0):
+        for days in lifetimes:
             cheapest: dict[object, NewReplica] = {}
             for replica in replicas:
                 machine = replica.machine
@@ -230,7 +260,7 @@ class ServerCatalogue:
         is_plain_copy = self._is_plain_copy(replica)
         may_be_short = is_plain_copy and days == 0
         if shortages and not may_be_short:
-            return f"a server there lacks {join_names(sorted(shortages))}"
+            return f"a server there lacks {join_names(sorted(shortages))}" + (f" by {day}" if days else "")
         if not is_plain_copy and cannot_join_cluster(design, machine):
             return _explain_isolation(design, machine)
         if errors := sorted(list_errors(design) - self._errors):

@@ -8,6 +8,7 @@ import numpy as np
 
 from meshlab.capacity.cost.bill import iter_bill_lines
 from meshlab.capacity.cost.line import HOURS_PER_MONTH
+from meshlab.capacity.cost.offers import sum_setup_fees
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.moving.move import plan_move
 from meshlab.model import Topology
@@ -18,12 +19,14 @@ def estimate_moving_usd(
 ) -> float:
     """Return the price of a move, in USD per month of a horizon of `last_day` days.
 
-    With it, a design costs less than today's only if it pays back within the horizon. Depreciation is no payment:
-    a purchase counts in its place, and giving up a server that is paid for saves none.
+    With it, replacing a server is cheaper only if that pays back within the horizon. So payments count, and the
+    depreciation in both bills does not. A move that replaces nothing has its purchases in the bill, as depreciation.
     """
-    usd_once = plan_move(today, chosen, day, sampler).usd_once
+    move = plan_move(today, chosen, day, sampler)
     months = max(last_day, 1) * 24 / HOURS_PER_MONTH
-    return usd_once / months + _sum_depreciation(today, sampler) - _sum_depreciation(chosen, sampler)
+    if not any(stage.transition.vacated for stage in move.stages):
+        return sum_setup_fees(today, chosen) / months
+    return move.usd_once / months + _sum_depreciation(today, sampler) - _sum_depreciation(chosen, sampler)
 
 
 def _sum_depreciation(design: Topology, sampler: PriceSampler) -> float:

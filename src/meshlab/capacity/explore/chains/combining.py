@@ -31,6 +31,7 @@ class Combination:
 
     layouts: tuple[Layout, ...] = ()
     own_usd: float = 0.0
+    moving_usd: float = 0.0
     failed: float = 0.0
     p99_s: float = 0.0
     p99s_by_chain: tuple[Mapping[str, float], ...] = ()
@@ -46,6 +47,7 @@ class Combination:
         return Combination(
             layouts=(*self.layouts, trial.layout),
             own_usd=self.own_usd + trial.usd,
+            moving_usd=self.moving_usd + trial.moving_usd,
             failed=self.failed + weight * year.failed_fraction,
             p99_s=max(self.p99_s, year.p99_s),
             p99s_by_chain=(*self.p99s_by_chain, year.p99_by_group),
@@ -109,10 +111,12 @@ def combine(
             item.add(trial, weight, is_eligible) for item in combinations for trial, is_eligible in trials
         ]
         sums.sort(key=lambda combination: combination.change_count)
-        points = [Point(item.own_usd, item.values, item.sites) for item in sums]
+        points = [Point(item.own_usd, item.values, item.sites, item.moving_usd) for item in sums]
         combinations = [sums[index] for index in select_front(points, tolerance, site_costs)]
     combinations.sort(key=lambda combination: combination.change_count)
-    points = [Point(item.get_usd(site_costs), item.values) for item in combinations]
+    points = [
+        Point(item.get_usd(site_costs), item.values, moving_usd=item.moving_usd) for item in combinations
+    ]
     unbeaten = [combinations[index] for index in select_front(points, tolerance)]
     return sorted(unbeaten, key=lambda combination: combination.get_usd(site_costs))
 
@@ -122,14 +126,17 @@ def combine_cheapest(
 ) -> list[Combination]:
     """Return the cheapest combinations of eligible layouts, one for each set of sites that may pay, cheapest first.
 
-    No front is taken before, so no other design can displace them. A chain changes only to save `usd_tolerance`.
+    Their price includes that of moving. No front is taken before, so no other design can displace them. A chain
+    changes only to save `usd_tolerance`.
     """
     combinations = [Combination()]
     for result in results:
         trials = sorted(
             result.eligible.values(), key=lambda t: (t.change_count, t.score.year.failed_fraction)
         )
-        trials = [replace(t, usd=t.usd + usd_tolerance) if t.change_count else t for t in trials]
+        trials = [
+            replace(t, usd=t.usd + t.moving_usd + usd_tolerance) if t.change_count else t for t in trials
+        ]
         sums = [combination.add(trial, weight=0.0) for combination in combinations for trial in trials]
         points = [Point(round(item.own_usd), (), item.sites) for item in sums]
         combinations = [sums[index] for index in select_front(points, Tolerance(), site_costs)]

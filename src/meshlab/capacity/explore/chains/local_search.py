@@ -28,6 +28,7 @@ from meshlab.capacity.explore.chains.scores import NO_WORSE, ChainScore, Scorer,
 from meshlab.capacity.explore.worker_change import NewReplica
 from meshlab.capacity.forecast.checks import ClusterDemand
 from meshlab.capacity.forecast.fits import fits
+from meshlab.capacity.moving.surcharge import estimate_moving_usd
 from meshlab.capacity.progress import Progress
 from meshlab.model import Topology
 
@@ -47,10 +48,14 @@ _MAX_BETTER_SITES = 4
 
 @dataclass(frozen=True)
 class Trial:
-    """A layout with its score. `usd` is the bill without the other chains, and without the sites' fixed costs."""
+    """A layout with its score. `usd` is the bill without the other chains, and without the sites' fixed costs.
+
+    `moving_usd` is the price of the move to it, per month of the horizon.
+    """
 
     layout: Layout
     usd: float
+    moving_usd: float
     score: ChainScore
     change_count: int
     shortfall: Shortfall
@@ -119,6 +124,7 @@ class LocalSearch:
         self._tolerance = Tolerance(usd_tolerance, _TOLERANCE)
         self._sampler = PriceSampler(ESTIMATE_SAMPLES, 0, topology=topology)
         self._others = [chain for chain in scorer.weights if chain != self._chain]
+        self._today = self._build(options.today)
         self._known_shortages = list_known_shortages(topology, scorer.day)
         self._trials: dict[object, Trial | None] = {}
         """By `Layout.kind`, which ignores the names and the order of servers."""
@@ -172,8 +178,7 @@ class LocalSearch:
 
     def _evaluate(self, layout: Layout) -> Trial | None:
         day = self._scorer.day
-        design = without_chains(self._options.build(self._topology, layout), self._others)
-        design = self._scorer.prepare(complete(self._topology, design, day))
+        design = self._build(layout)
         is_variant = layout != self._options.today
         if is_variant and list_shortages(design, self._topology, day) - self._known_shortages:
             return None
@@ -186,7 +191,13 @@ class LocalSearch:
         shortfall = self._scorer.find_shortfall(self._chain, score, today.score if today else score)
         if not (self._scorer.has_limits or self._options.keeps_data(layout)):
             shortfall = Shortfall.WORSE
-        return Trial(layout, usd, score, self._options.count_changes(layout), shortfall)
+        moving_usd = estimate_moving_usd(self._today, design, day, self._scorer.last_day, self._sampler)
+        return Trial(layout, usd, moving_usd, score, self._options.count_changes(layout), shortfall)
+
+    def _build(self, layout: Layout) -> Topology:
+        """Return the cluster with a layout, and without the other chains."""
+        design = without_chains(self._options.build(self._topology, layout), self._others)
+        return self._scorer.prepare(complete(self._topology, design, self._scorer.day))
 
     def _select_front(self, trials: Sequence[Trial], share: float) -> list[Trial]:
         points = [self._to_point(trial) for trial in trials]
@@ -201,6 +212,7 @@ class LocalSearch:
             trial.usd,
             (year.failed_fraction, *year.p99_by_group.values(), *flaws, trial.shortfall),
             trial.layout.sites,
+            trial.moving_usd,
         )
 
     def _screen_servers(self) -> list[NewReplica]:

@@ -27,6 +27,12 @@ from meshlab.capacity.explore.chains.combining import (
     combine_cheapest,
     estimate_site_costs,
 )
+from meshlab.capacity.explore.chains.frontier import (
+    FRONTIER_TOLERANCE,
+    NEGLIGIBLE_SHARE,
+    USD_TOLERANCE,
+    select_frontier,
+)
 from meshlab.capacity.explore.chains.fronts import Point, Tolerance, select_front
 from meshlab.capacity.explore.chains.local_search import (
     ESTIMATE_SAMPLES,
@@ -48,11 +54,6 @@ from meshlab.review.fixes import apply_fixes
 from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
 from meshlab.simulate.run.dask_jobs import map_on_dask
 
-_USD_TOLERANCE = 0.002
-"""A smaller share of the bill does not justify a change."""
-_NEGLIGIBLE_SHARE = 0.002
-"""Failed requests or a p99 that differ by a smaller share count as equal."""
-_FRONTIER_TOLERANCE = 0.02
 _MAX_FINALISTS = 60
 _FINALISTS_AT_BUDGET = 4
 _CHEAPEST_FINALISTS = 4
@@ -208,7 +209,7 @@ class _Search:
         self._seed = seed
         self._scheduler = scheduler
         self._progress = steps
-        self._usd_tolerance = _USD_TOLERANCE * today.usd_per_month
+        self._usd_tolerance = USD_TOLERANCE * today.usd_per_month
         fixes = apply_fixes(today.topology, severities=["error"])
         base = fixes.topology
         chains = list(scorer.weights)
@@ -227,6 +228,7 @@ class _Search:
             known_shortages=list_known_shortages(base, scorer.day),
         )
         self._built: dict[tuple[Layout, ...], ScoredDesign | None] = {}
+        self._moving_usd: dict[Layout, float] = {}
 
     def _map[Job, Result](
         self, work: Callable[[Job], Result], jobs: Sequence[Job], step: str
@@ -248,6 +250,7 @@ class _Search:
         ]
         run = partial(LocalSearch.run, progress=None if self._scheduler else self._progress.report_substep)
         results = self._map(run, searches, "layouts of {}")
+        self._moving_usd = {trial.layout: trial.moving_usd for result in results for trial in result.trials}
         self._progress.begin("the frontier")
         finalists, tolerance = self._select_finalists(results)
         designs = self._build_all(finalists)
@@ -313,7 +316,8 @@ class _Search:
         designs = map_on_dask(self._build, new, self._scheduler) if self._scheduler else map(self._build, new)
         for number, (layouts, design) in enumerate(zip(new, designs, strict=True), 1):
             self._progress.report_substep(number, len(new), f"design {number} of {len(new)}")
-            self._built[layouts] = design
+            moving_usd = sum(self._moving_usd[layout] for layout in layouts)
+            self._built[layouts] = replace(design, moving_usd=moving_usd) if design and moving_usd else design
         return {layouts: design for layouts in wanted if (design := self._built[layouts])}
 
     def _select_finalists(self, results: Sequence[ChainTrials]) -> tuple[list[tuple[Layout, ...]], float]:
@@ -323,8 +327,10 @@ class _Search:
         """
         site_costs = self._site_costs
         combinations = combine(results, self._scorer, site_costs, self._usd_tolerance)
-        points = [Point(item.get_usd(site_costs), item.values) for item in combinations]
-        tolerance = _FRONTIER_TOLERANCE
+        points = [
+            Point(item.get_usd(site_costs), item.values, moving_usd=item.moving_usd) for item in combinations
+        ]
+        tolerance = FRONTIER_TOLERANCE
         while len(kept := select_front(points, Tolerance(0.0, tolerance))) > _MAX_FINALISTS and tolerance < 1:
             tolerance *= 1.25
         current = Combination()
@@ -340,7 +346,7 @@ class _Search:
                 :_FINALISTS_AT_BUDGET
             ]
         for ratings in zip(*(rate_groups(item.p99s_by_chain) for item in affordable), strict=True):
-            limit = min(ratings) * (1 + _FRONTIER_TOLERANCE)
+            limit = min(ratings) * (1 + FRONTIER_TOLERANCE)
             finalists.append(
                 next(c for c, rating in zip(affordable, ratings, strict=True) if rating <= limit)
             )
@@ -352,37 +358,8 @@ class _Search:
         results: Sequence[ChainTrials],
         chosen: tuple[Layout, ...] | None,
     ) -> dict[tuple[Layout, ...], ScoredDesign]:
-        """Return the `chosen` design and those that none beats, cheapest first.
-
-        Of nearly equal designs, the one with the fewest changes stays. A dearer one must be materially better.
-        A design that survives smaller losses than today's beats none that survives as much.
-        """
-
-        def to_point(layouts: tuple[Layout, ...]) -> Point:
-            design = designs[layouts]
-            groups = rate_groups(score.year.p99_by_group for score in design.chains.values())
-            flaws = (
-                not _is_eligible(layouts, results),
-                not design.keeps_levels,
-                not design.may_have_n_plus_one,
-            )
-            return Point(design.usd_per_month, (design.failed_fraction, design.p99_s, *groups, *flaws))
-
-        keys = [key for key, design in designs.items() if design.keeps_promise] or list(designs)
-        points = {key: to_point(key) for key in keys}
-        # Of two points within its tolerance, `select_front` keeps the earlier one.
-        keys.sort(key=lambda key: (key != chosen, len(designs[key].changes)))
-        tolerance = Tolerance(self._usd_tolerance, _NEGLIGIBLE_SHARE)
-        keys = [keys[i] for i in select_front([points[key] for key in keys], tolerance)]
-        keys.sort(key=lambda key: (key != chosen, round(points[key].usd), points[key].values))
-        tolerance = Tolerance(usd=1.0, share=_FRONTIER_TOLERANCE)
-        keys = [keys[i] for i in select_front([points[key] for key in keys], tolerance)]
-        # N+1 capacity, which is the last value, keeps a design on the frontier only where it is required.
-        without_n_plus_one = [Point(points[key].usd, points[key].values[:-1]) for key in keys]
-        keys = [keys[i] for i in select_front(without_n_plus_one, Tolerance())]
-        if chosen and chosen not in keys:
-            keys.append(chosen)
-        return {key: designs[key] for key in sorted(keys, key=lambda key: points[key].usd)}
+        eligible = {key for key in designs if _is_eligible(key, results)}
+        return select_frontier(designs, eligible, chosen, self._today)
 
     def _find_steps(self, results: Sequence[ChainTrials]) -> list[ScoredDesign]:
         """Return the steps that improve something and worsen nothing, by failed requests saved for each dollar."""
@@ -409,14 +386,15 @@ class _Search:
         designs = [design for design in built if design.usd_per_month <= self._limits.budget]
         designs.sort(
             key=lambda d: self._rank_step(
-                today.failed_fraction - d.failed_fraction, d.usd_per_month - today.usd_per_month
+                today.failed_fraction - d.failed_fraction,
+                d.usd_per_month + d.moving_usd - today.usd_per_month,
             )
         )
         return [_with_name(design, f"step-{number}") for number, design in enumerate(designs, 1)]
 
     def _rank_step(self, saved: float, usd: float) -> _StepRank:
         """Free steps come first, by the failed requests that they save. Those that save none come last, by price."""
-        if saved < _NEGLIGIBLE_SHARE * self._today.failed_fraction:
+        if saved < NEGLIGIBLE_SHARE * self._today.failed_fraction:
             return _StepRank(_SAVES_NOTHING, 0.0, usd)
         if usd <= self._usd_tolerance:
             return _StepRank(_FREE, -round(saved, 9), usd)
@@ -425,20 +403,20 @@ class _Search:
     def _is_improvement(self, before: Trial, after: Trial) -> bool:
         failed_before, failed_after = before.score.year.failed_fraction, after.score.year.failed_fraction
         speedups = _list_speedups(before, after)
-        is_worse = failed_after > failed_before * (1 + _FRONTIER_TOLERANCE) or min(speedups) < 0
+        is_worse = failed_after > failed_before * (1 + FRONTIER_TOLERANCE) or min(speedups) < 0
         if is_worse or after.score.survives_less_than(before.score):
             return False
         is_cheaper = self._get_extra_usd(before, after, [before.layout]) < -self._usd_tolerance
-        return is_cheaper or failed_after < failed_before * (1 - _FRONTIER_TOLERANCE) or max(speedups) > 0
+        return is_cheaper or failed_after < failed_before * (1 - FRONTIER_TOLERANCE) or max(speedups) > 0
 
     def _get_extra_usd(self, before: Trial, after: Trial, layouts: Sequence[Layout]) -> float:
-        """Return the estimated price of changing one chain's layout. Sites that other `layouts` use cost nothing."""
+        """Return the price of changing one chain's layout, with the move. Sites that other `layouts` use are free."""
         shared = {site for layout in layouts if layout.chain != before.layout.chain for site in layout.sites}
         old, new = (
             trial.usd + sum(self._site_costs.get(site, 0.0) for site in trial.layout.sites - shared)
             for trial in (before, after)
         )
-        return new - old
+        return new - old + after.moving_usd - before.moving_usd
 
     def _find_rivals(
         self,
@@ -479,7 +457,8 @@ def _explain_unusable_sites(topology: Topology, scorer: Scorer, options: ChainOp
         site for site in get_stated_components(topology, Site) if site.candidate or site.place == "hosted"
     )
     sampler = PriceSampler(ESTIMATE_SAMPLES, 0, topology=topology)
-    catalogue = ServerCatalogue(ClusterDemand(topology, scorer.day), topology, scorer.last_day, sampler)
+    demand = ClusterDemand(topology, scorer.day)
+    catalogue = ServerCatalogue(demand, topology, scorer.last_day, sampler, matches_current=True)
     chain = topology.workload(options.today.chain)
     return {site.name: catalogue.explain_unusable(site, chain) for site in sites if site.name not in usable}
 
