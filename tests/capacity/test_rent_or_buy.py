@@ -71,3 +71,11 @@ def test_the_bill_has_the_storage_of_the_backups():
 def test_a_copy_of_a_machine_has_the_price_of_its_row():
     cluster = build_small_cluster().with_inputs(prices=[{"item": "worker-1", "price": "285 USD/month"}])
     assert cluster.add_machine("spare", like="worker-1")["spare"].monthly_cost == 285
+
+
+def test_nothing_can_be_bought_in_a_cloud():
+    cluster = meshlab.reference()
+    with pytest.raises(meshlab.InputError, match="master-1 has a `purchase-cost`"):
+        cluster.update("master-1", purchase_cost=9_500)
+    with pytest.raises(meshlab.InputError, match="own has a `purchase-cost`"):
+        with_offers(cluster, OWN | {"sites": ["us-east-1"]})

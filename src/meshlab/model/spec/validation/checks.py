@@ -543,6 +543,21 @@ def check_hosting(spec: Spec) -> Iterator[SpecViolation]:
             yield SpecViolation(path, f"no site has the offer {offer.name!r}", hint, (("sites",),))
 
 
+def check_purchases(spec: Spec) -> Iterator[SpecViolation]:
+    """A cloud sells no servers."""
+    clouds = [site for site in spec.sites if site.place in ("aws-region", "cloud")]
+    places = {place.name for site in clouds for place in (site, *site.zones)}
+    entries = [
+        ("machines", i, machine, {machine.site, machine.zone}) for i, machine in enumerate(spec.machines)
+    ]
+    offers = [("offers", i, offer, set(offer.sites)) for i, offer in _iter_offers(spec)]
+    for section, i, entry, names in (*entries, *offers):
+        if entry.purchase_cost is not None and places & names:
+            message = f"{entry.name} has a `purchase-cost`, but a server in a cloud cannot be bought"
+            hint = "remove it, and count any prepayment in `monthly-cost`"
+            yield SpecViolation((section, i, "purchase-cost"), message, hint)
+
+
 RULES: tuple[Callable[[Spec], Iterator[SpecViolation]], ...] = (
     check_unique_names,
     check_unique_disk_names,
@@ -558,6 +573,7 @@ RULES: tuple[Callable[[Spec], Iterator[SpecViolation]], ...] = (
     check_failure_rates,
     check_users,
     check_hosting,
+    check_purchases,
     *value_checks.RULES,
     *workload_checks.RULES,
 )
