@@ -97,13 +97,13 @@ def test_a_shortage_is_a_risk_only_if_its_order_is_late(doubled: Answers) -> Non
 @pytest.mark.parametrize(
     ("prices", "expected"),
     [
-        ((0, 10, 20, 30, 40, 50, 900), [900, 50, 40, 0, 10 + 20 + 30]),
-        ((70, 30, 30, 30, 30, 30), [5 * 30, 70]),
-        ((0, None, 20), [20, None, 0]),
+        ((0, 10, 20, 30, 40, 50, 900), [0, 10 + 20 + 30, 40, 50, 900]),
+        ((70, 30, 30, 30, 30, 30), [70, 5 * 30]),
+        ((0, None, 20), [0, None, 20]),
     ],
-    ids=["the most urgent stays", "equal orders share a row", "an unknown price is not free"],
+    ids=["the most urgent stays", "equal orders share a row", "an unknown price stays unknown"],
 )
-def test_orders_are_ranked_by_price(prices: tuple[float | None, ...], expected: list[int | None]) -> None:
+def test_orders_are_listed_by_date(prices: tuple[float | None, ...], expected: list[int | None]) -> None:
     _, *steps, after = build_ledger(make_schedule(*prices), 4)
     assert [step.usd_per_month for step in steps] == expected
     assert after.is_lower_bound == (None in prices)

@@ -177,7 +177,7 @@ class CapacityReport(Result):
         )
 
     def orders(self) -> pd.DataFrame:
-        """Return today's bill, the orders by cost, and the bill afterwards, which is the sum of the rows above it.
+        """Return today's bill, the orders by date, and the bill afterwards, which is the sum of the rows above it.
 
         Minor orders share one row. ``purchase_usd`` is NaN where nothing with a known price is bought.
         """

@@ -27,8 +27,10 @@ class LedgerEntry:
 
 
 def build_ledger(schedule: Schedule, max_orders: int) -> tuple[LedgerEntry, ...]:
-    """Return today's bill, the orders by cost, and the bill after them. Minor orders share one entry."""
-    steps = [_build_order_entry(orders) for orders in _group_orders(schedule.orders, max_orders)]
+    """Return today's bill, the orders by date, and the bill after them. Minor orders share one entry."""
+    groups = _group_orders(schedule.orders, max_orders)
+    groups.sort(key=lambda orders: min(order.order_by for order in orders))
+    steps = [_build_order_entry(orders) for orders in groups]
     today = round(schedule.usd_today)
     after = round(schedule.usd_after)
     if remainder := after - today - sum(step.usd_per_month or 0 for step in steps):
