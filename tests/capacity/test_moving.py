@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import random
 from datetime import date
 from itertools import pairwise
 from pathlib import Path
@@ -11,12 +12,13 @@ import pytest
 from report_page import find_numbers, parse_page
 
 import meshlab
+from meshlab.api.analysis.check import ChangeChecker
 from meshlab.base.environment.clock import today as get_today
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.moving.move import plan_move
 from meshlab.capacity.report.document import Table, to_plain_text
 from meshlab.provision.modelled.change import predict_change
-from support.generated_designs import CURRENT_LIGHTHOUSE, generate_design
+from support.generated_designs import CURRENT_LIGHTHOUSE, generate_design, three_site_design
 
 DAYS_PER_MONTH = 730 / 24
 OFFER = {
@@ -76,10 +78,69 @@ def follow_path(cluster: meshlab.Cluster, search, folder: Path) -> None:
     assert figures["usd_per_month"] == pytest.approx(path["usd_per_month"].iloc[-1])
 
 
-@pytest.mark.parametrize("seed", [3, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in (1, 9))])
+@pytest.mark.parametrize("seed", [3, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in (1, 5, 9))])
 def test_each_stage_of_a_generated_design_passes_check(seed: int, tmp_path: Path) -> None:
     cluster = generate_design(seed)
     follow_path(cluster, cluster.explore(horizon="3mo"), tmp_path)
+
+
+def edit_chains(cluster: meshlab.Cluster, seed: int) -> meshlab.Cluster:
+    """Return a design that is no less redundant. Chains of one site exchange servers, and others get new ones."""
+    rng = random.Random(seed)
+    chains = {w.name: list(w.machines) for w in cluster.workloads if w.is_blockchain}
+    slots = [(name, index) for name, machines in chains.items() for index in range(len(machines))]
+    rng.shuffle(slots)
+    returned = []
+    for number, (name, index) in enumerate(slots[:3]):
+        old, edit = cluster[chains[name][index]], rng.choice(["swap", "swap", "take", "replace", "add"])
+        alike = {m.name for m in cluster.workers if m.site == old.site and m.memory == old.memory}
+        partners = [(n, i) for n, i in slots[number + 1 :] if n != name and chains[n][i] in alike]
+        other, position = partners[0] if partners and edit in ("swap", "take") else (name, index)
+        if edit == "swap" and partners:
+            chains[name][index], chains[other][position] = chains[other][position], old.name
+            continue
+        cluster = cluster.add_machine(new := f"new-{number}", like=old.name)
+        if edit == "add":
+            chains[name].append(new)
+        else:
+            chains[name][index], chains[other][position] = chains[other][position], new
+            returned.append(old.name)
+    for name, machines in chains.items():
+        cluster = cluster.update(name, machines=machines, replicas=len(machines))
+    return cluster.remove(*returned) if returned else cluster
+
+
+def check_stages(today: meshlab.Cluster, chosen: meshlab.Cluster) -> list[meshlab.Topology]:
+    """Assert that each stage passes `check` and keeps the number of replicas. Return all designs on the way."""
+    move = plan_move(today.topology, chosen.topology, get_today(), PriceSampler(100, 0))
+    designs = [today.topology, *(stage.transition.after for stage in move.stages)]
+    for before, after in pairwise(designs):
+        assert ChangeChecker(before, get_today(), 90 * 86_400).list_problems(after) == []
+        assert all(len(after[w.name].machines) >= len(w.machines) for w in today.workloads)
+    assert designs[-1] == chosen.topology
+    return designs
+
+
+@pytest.mark.parametrize(
+    "seed", [0, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in range(1, 16))]
+)
+def test_each_stage_between_two_generated_designs_passes_check(seed: int) -> None:
+    today = three_site_design(6, seed) if seed % 2 else generate_design(seed)
+    check_stages(today, edit_chains(today, seed))
+
+
+def test_chains_swap_servers_by_way_of_a_temporary_one() -> None:
+    today = three_site_design(6).remove("solana", "solana-1", "solana-2")
+    [one], [other] = (
+        [m for m in today[w].machines if today[m].site == "site-1"] for w in ("ethereum", "tron")
+    )
+    chosen = today
+    for name, old, new in (("ethereum", one, other), ("tron", other, one)):
+        chosen = chosen.update(name, machines=[new if m == old else m for m in today[name].machines])
+    assert [len(design.workers) for design in check_stages(today, chosen)] == [4, 5, 5, 5, 4]
+    move = plan_move(today.topology, chosen.topology, get_today(), PriceSampler(100, 0))
+    sync_days = sum(stage.transition.sync_days for stage in move.stages)
+    assert move.usd_once == pytest.approx(400 * sync_days / DAYS_PER_MONTH, rel=0.02)
 
 
 def test_a_cheaper_server_pays_back_its_move(rented: meshlab.Cluster, tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ import pandas as pd
 import pytest
 
 import meshlab
-from support.hosted import build_hosted_cluster
+from support.hosted import add_candidate, build_hosted_cluster
 
 TIMES = pd.date_range("2026-10-01", periods=360, freq="6h")
 ONE_OUTAGE = np.where(np.arange(len(TIMES)) < 9, 600.0, 0.0)
@@ -109,6 +109,29 @@ def test_each_invoiced_item_is_judged_against_its_part_of_the_bill():
     advice = bill["input_to_correct"]
     assert "`monthly-cost`" in advice[machines] and "gp3 in your prices" in advice["EBS gp3"]
     assert advice["support"] and not advice["EC2 m6i.2xlarge"]
+
+
+AWS_USD = 30 * 24 * 3 * (0.384 + 0.005) + 39.5 + 4.5
+
+
+@pytest.mark.parametrize(
+    ("item", "usd"),
+    [
+        ("AWS", AWS_USD),
+        ("Amazon Web Services, Inc.", AWS_USD),
+        ("us-east-1", AWS_USD),
+        ("AWS EC2", 30 * 24 * 3 * 0.384),
+        ("DC 1", 2 * 500),
+        ("tyo", 500 + 50),
+        ("ACME", 3 * 500 + 50),
+        ("Acme Hosting GmbH", 3 * 500 + 50),
+        ("AWS support", 0),
+    ],
+)
+def test_an_invoice_can_name_a_provider_or_a_site(item, usd):
+    cluster = add_candidate(build_cluster()).add_machine("far", like="worker-2", site="tyo", monthly_cost=500)
+    [checked] = cluster.with_inputs(invoices=invoice((item, 1))).cost(samples=200).to_dict()["invoices"]
+    assert (checked["predicted"] or {}).get("mid", 0) == pytest.approx(usd, rel=0.02)
 
 
 def test_a_total_is_judged_without_depreciation_and_by_the_length_of_its_month():

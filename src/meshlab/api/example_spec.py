@@ -5,12 +5,10 @@ The bundled spec states no request rates, because they depend on the owner's har
 
 from __future__ import annotations
 
-import tomllib
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from meshlab.model.spec import data_file
+from meshlab.capacity.examples import read_example_inputs
 
-EXAMPLE_NAME = "hardened"
 _INPUTS = """\
     requests-per-second: {peak}  # an example: your peak, for all replicas together
     max-requests-per-second: {limit}  # an example: measure what one replica can serve
@@ -26,18 +24,14 @@ class ExampleUpgrade(NamedTuple):
     current: str
 
 
-def _read_inputs() -> dict[str, Any]:
-    return tomllib.loads(data_file("hardened-inputs.toml").read_text(encoding="utf-8"))
-
-
 def read_example_upgrade() -> ExampleUpgrade:
     """Return the upgrade that the example project is prepared for."""
-    return ExampleUpgrade(**_read_inputs()["upgrade"])
+    return ExampleUpgrade(**read_example_inputs()["upgrade"])
 
 
 def add_example_inputs(text: str) -> str:
     """Return the text of ``hardened`` with example request rates, and with a client to upgrade."""
-    for role, rates in _read_inputs()["requests-per-second"].items():
+    for role, rates in read_example_inputs()["requests-per-second"].items():
         line = f"    role: {role}\n"
         text = text.replace(line, line + _INPUTS.format(**rates))
     upgrade = read_example_upgrade()

@@ -10,13 +10,14 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
-from meshlab.api.example_spec import EXAMPLE_NAME, add_example_inputs
+from meshlab.api.example_spec import add_example_inputs
 from meshlab.api.notebook_templates import render_notebooks
 from meshlab.base.environment.extras import find_remote_url
 from meshlab.base.environment.manual import read_manual
 from meshlab.base.errors import InputError
 from meshlab.base.folders import recover_folder, stage_folder
 from meshlab.base.parsing import JSON_LIMITS, read_text
+from meshlab.capacity.examples import EXAMPLE_NAME
 from meshlab.capacity.usage.sample import SAMPLE_USAGE_FILE, format_sample_usage
 from meshlab.importers import import_design
 from meshlab.importers.condensed import assumed_fields, dump_condensed_spec

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from meshlab.api.analysis.check import ChangeChecker
 from meshlab.api.result import build_frame
 from meshlab.base.messages.sanitize import format_count, join_names
+from meshlab.base.units import humanize_bandwidth
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
 from meshlab.capacity.explore.chain_servers import list_errors
@@ -105,6 +106,8 @@ def _describe_stage(stage: Stage, chosen: Topology, horizon_s: float) -> StageTe
     before, after = stage.transition.before, stage.transition.after
     fixes = [f"fix the review error {rule}" for rule in sorted(list_errors(before) - list_errors(after))]
     orders = [f"order {_describe_server(m, chosen)}" for m in after.machines if m.name not in before]
+    links = stage.transition.faster_links
+    orders += [f"order {humanize_bandwidth(link.bandwidth)} for {link.kind} {link.name}" for link in links]
     removed = [machine.name for machine in before.machines if machine.name not in after]
     returns = [f"return {join_names(removed)}"] if removed else []
     edits = [edit for edit in compare_specs(before, after) if not _is_implied(edit, before, after)]
@@ -116,7 +119,8 @@ def _describe_stage(stage: Stage, chosen: Topology, horizon_s: float) -> StageTe
 
 
 def _describe_server(machine: Machine, chosen: Topology) -> str:
-    details = [machine.offer or machine.instance_type]
+    size = f"{machine.cores:g} cores, {machine.memory / 2**30:,.0f} GiB" if machine.cores else ""
+    details = [machine.offer or machine.instance_type or size]
     if machine.name not in chosen:
         details.append("only until the move is done")
     text = ", ".join(filter(None, details))
@@ -151,6 +155,8 @@ def _is_implied(edit: Change, before: Topology, after: Topology) -> bool:
     kind, _, name = edit.component.partition(" ")
     if kind == "machine":
         return not edit.field
+    if edit.field == "offers":
+        return True
     if edit.field.partition(".")[0] not in _REPLICA_FIELDS:
         return False
     if kind == "workload" and after.workload(name).is_blockchain:

@@ -39,6 +39,7 @@ class PlanningMethods(AnalysedDesign):
         prometheus: str | Prometheus | None = None,
         selector: str = "",
         history: Duration = "30d",
+        example_offers: bool = False,
     ) -> Self:
         """Return the cluster with your tables and measurements, for `capacity`, `cost`, `explore` and `report`.
 
@@ -55,6 +56,9 @@ class PlanningMethods(AnalysedDesign):
             A URL or a `meshlab.Prometheus`, and the period to read from it.
         selector
             PromQL label matchers that choose one cluster's series, such as ``cluster="prod"``.
+        example_offers
+            If the spec has no offers, add a candidate site with invented ones. A design from `explore` keeps only
+            those that it uses, and `report` labels them.
 
         Raises
         ------
@@ -70,6 +74,7 @@ class PlanningMethods(AnalysedDesign):
         >>> round(cluster.cost(samples=200).to_frame().loc["Omni subscription", "usd_per_month"])
         100
         """
+        from meshlab.capacity.examples import add_example_offers
         from meshlab.capacity.inputs import with_inputs
         from meshlab.capacity.usage.readings import list_unused_columns
 
@@ -83,7 +88,7 @@ class PlanningMethods(AnalysedDesign):
         if cluster.inputs.batches != self.inputs.batches:
             for note in list_unused_columns(cluster.inputs.batches[-1]):
                 warnings.warn(note, UserWarning, stacklevel=2)
-        return cluster
+        return cluster._with_topology(add_example_offers(cluster.topology)) if example_offers else cluster
 
     def chains(self, *, on: date | str | None = None) -> Chains:
         """Summarise each blockchain workload: replicas, load after a loss, what runs out first, downtime and cost.
@@ -386,6 +391,7 @@ class PlanningMethods(AnalysedDesign):
         ['today', 'masters=5']
         """
         from meshlab.api.analysis.explore import compare
+        from meshlab.capacity.examples import drop_unused_examples
 
         choices = {
             "voters": voters,
@@ -403,7 +409,8 @@ class PlanningMethods(AnalysedDesign):
         }
         dimensions = {name: values for name, values in choices.items() if values is not None} | dimensions
         options: dict[str, Any] = {"load": load, "service": service, "samples": samples, "seed": seed}
-        options |= {"scheduler": scheduler, "to_cluster": self._with_topology}
+        options["scheduler"] = scheduler
+        options["to_cluster"] = lambda design: self._with_topology(drop_unused_examples(design))
         min_availability = arguments.check_mapping("min_availability", min_availability, "{'etcd': 0.9999}")
         max_latency = arguments.check_mapping("max_latency", max_latency, "{'api-write': '50ms'}")
         return compare(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from meshlab.capacity.cost.aws import price_aws, price_aws_machines
@@ -22,6 +22,7 @@ from meshlab.capacity.cost.line import (
 )
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.cost.rack import price_on_premises, price_purchases, price_rent
+from meshlab.capacity.examples import EXAMPLE_OFFER_NAMES, EXAMPLE_SOURCE
 from meshlab.model import Estimate, Machine, Topology
 from meshlab.model.chains.request_settings import get_caller_settings
 from meshlab.model.components import Host
@@ -130,14 +131,16 @@ def _sum_lines(lines: list[BillLine], sampler: PriceSampler) -> NDArray[np.float
 
 def _price_explicit_costs(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
     """Yield hosts, and machines with their own price. That price includes disks; a host's includes its machines."""
-    names_by_price: dict[tuple[str, float], list[str]] = {}
+    names_by_price: dict[tuple[str, float, str], list[str]] = {}
     components: tuple[Host | Machine, ...] = (*topology.hosts, *topology.machines)
     for component in components:
         if sampler.has_user_price(component.name):
             line = make_hourly_line(f"{component.kind} {component.name}", component.name, 1, sampler)
             yield line.charge_to(topology.machines_in(component.name))
         elif component.monthly_cost is not None:
-            names_by_price.setdefault((component.kind, component.monthly_cost), []).append(component.name)
+            is_example = isinstance(component, Machine) and component.offer in EXAMPLE_OFFER_NAMES
+            key = (component.kind, component.monthly_cost, EXAMPLE_SOURCE if is_example else "the spec")
+            names_by_price.setdefault(key, []).append(component.name)
         elif isinstance(component, Host):
             guests = topology.machines_in(component.name)
             if not guests or not all(has_explicit_price(machine, sampler) for machine in guests):
@@ -147,10 +150,10 @@ def _price_explicit_costs(topology: Topology, sampler: PriceSampler) -> Iterator
     if count := sum(OLD_PRICE_GAP in machine.gaps for machine in topology.machines):
         hint = "set their new `monthly-cost` in the spec"
         yield make_unpriced_line("the new size of resized machines", count, "piece", hint, sampler)
-    for (kind, price), members in names_by_price.items():
+    for (kind, price, source), members in names_by_price.items():
         member_names = join_names(members if len(members) < 5 else [*members[:3], f"{len(members) - 3} more"])
         label = f"{kind}{'s' if len(members) > 1 else ''} {member_names}"
-        line = BillLine(label, len(members), "piece", sampler.zeros() + price * len(members), "the spec")
+        line = BillLine(label, len(members), "piece", sampler.zeros() + price * len(members), source)
         yield line.charge_to(machine for name in members for machine in topology.machines_in(name))
 
 
@@ -180,6 +183,7 @@ def _price_persistent_volumes(topology: Topology, sampler: PriceSampler) -> Iter
                 sampler.format_price_source(item, region),
                 shares=shares,
                 is_volume=True,
+                billed_by="aws" if item in EBS_TYPES else "",
             )
         else:
             yield make_unpriced_line(
@@ -233,10 +237,10 @@ def iter_bill_lines(topology: Topology, sampler: PriceSampler) -> Iterator[BillL
     yield from price_purchases(topology, sampler)
     yield from price_rent(topology, sampler)
     yield from _price_persistent_volumes(topology, sampler)
-    yield from price_aws(topology, sampler)
+    yield from (replace(line, billed_by="aws") for line in price_aws(topology, sampler))
     yield from _list_unpriced_forwarding(topology, sampler)
     yield from price_other_clouds(topology, sampler)
-    yield from price_on_premises(topology, sampler)
+    yield from (replace(line, billed_by="rack") for line in price_on_premises(topology, sampler))
     yield from price_hosting(topology, sampler)
     yield from _price_proxies(topology, sampler)
     if topology.backups:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from calendar import monthrange
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from statistics import fmean
 
@@ -11,13 +12,15 @@ from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.messages.suggestions import suggest_names
 from meshlab.capacity.cost.line import HOURS_PER_MONTH, USER_PRICES_LABEL, BillLine
 from meshlab.capacity.cost.price_sampling import PriceSampler
-from meshlab.model import Estimate, Topology
+from meshlab.model import Estimate, Site, Topology
 from meshlab.model.tables.invoices import Charges, load_invoices
 
 _TOLERANCE = 0.02
 _TOLERANCE_USD = 1.0
 """An invoice may leave its range by these margins, because a stated price has no range and is often rounded."""
 _TRAFFIC_UNITS = ("GB", "TB", "Mbps")
+_AWS_NAMES = ("AWS", "Amazon", "Amazon AWS", "Amazon Web Services")
+_LEGAL_FORMS = frozenset({"inc", "llc", "ltd", "limited", "corp", "gmbh", "ag", "sarl", "sas", "bv"})
 
 
 @dataclass(frozen=True)
@@ -56,13 +59,18 @@ def _check_item(
     item: str, charges: Charges, lines: Sequence[BillLine], topology: Topology, sampler: PriceSampler
 ) -> InvoicedItem:
     usd = fmean(charges.values())
-    parts = _match_lines(item.lower(), lines, topology)
+    parts = _match_lines(_to_words(item), lines, topology)
     if not parts:
-        names = suggest_names(item, [*(line.item for line in lines), *(m.name for m in topology.machines)])
+        known = (
+            *(line.item for line in lines),
+            *(m.name for m in topology.machines),
+            *_index_sites(topology),
+        )
+        names = suggest_names(item, known)
         advice = (
             f"rename it, perhaps to {names[0]!r}"
             if names
-            else "name a machine or an item of the bill, or count it in a site's `monthly-cost`"
+            else "name a provider, a site, a machine or an item of the bill, or count it in a site's `monthly-cost`"
         )
         return InvoicedItem(item, usd, None, "", advice)
     name = parts[0][0].item if len(parts) == 1 else ""
@@ -87,14 +95,59 @@ def _check_item(
 
 
 def _match_lines(item: str, lines: Sequence[BillLine], topology: Topology) -> list[tuple[BillLine, float]]:
-    """Return the lines that an item covers, each with the share of it: by its name, a machine, or some of its words."""
-    if named := [(line, 1.0) for line in lines if item in (line.item.lower(), "total")]:
+    """Return the lines that an item covers, each with its share: by name, by seller, or by some of their words."""
+    if named := [(line, 1.0) for line in lines if item in (_to_words(line.item), "total")]:
         return named
-    machine = next((m.name for m in topology.machines if item.removeprefix("machine ") == m.name.lower()), "")
+    machine = next(
+        (m.name for m in topology.machines if item.removeprefix("machine ") == _to_words(m.name)), ""
+    )
     if machine:
         charged = (line for line in lines if machine in line.shares)
         return [(line, line.shares[machine] / sum(line.shares.values())) for line in charged]
-    return [(line, 1.0) for line in lines if f" {item} " in f" {line.item.lower().replace(',', '')} "]
+    sites = _index_sites(topology)
+    if seller := max((name for name in sites if f"{item} ".startswith(f"{name} ")), key=len, default=""):
+        # The rest of "AWS EC2" selects lines, but that of "Acme Hosting Ltd" belongs to the name.
+        rest = "" if item.split()[-1] in _LEGAL_FORMS else item.removeprefix(seller).strip()
+        selected = (line for line in lines if not rest or _has_words(line, rest))
+        shares = ((line, _compute_share(line, sites[seller], topology)) for line in selected)
+        if parts := [(line, share) for line, share in shares if share]:
+            return parts
+    return [(line, 1.0) for line in lines if _has_words(line, item)]
+
+
+def _to_words(text: str) -> str:
+    """Return a name in lower case and without punctuation, so that ``DC 1`` equals ``dc-1``."""
+    return " ".join(re.findall(r"[^\W_]+", text.lower().replace(".", "")))
+
+
+def _has_words(line: BillLine, words: str) -> bool:
+    return f" {words} " in f" {_to_words(line.item)} "
+
+
+def _index_sites(topology: Topology) -> dict[str, set[str]]:
+    """Return the sites that each name of a site or a provider stands for."""
+    sites: dict[str, set[str]] = {}
+    for site in topology.sites:
+        for name in filter(None, (site.name, site.provider, *(_AWS_NAMES if _is_aws(site) else ()))):
+            sites.setdefault(_to_words(name), set()).add(site.name)
+    return sites
+
+
+def _is_aws(site: Site) -> bool:
+    return site.place == "aws-region" or site.provider == "aws"
+
+
+def _compute_share(line: BillLine, sites: Collection[str], topology: Topology) -> float:
+    """Return the part of a line that some sites are charged. A line that sites share is divided by their machines."""
+    weights = [(m.site, line.shares[m.name]) for m in topology.machines if m.name in line.shares]
+    if not weights and line.billed_by:
+        is_payer = _is_aws if line.billed_by == "aws" else lambda site: site.place == "datacentre"
+        weights = [(s.name, len(topology.machines_in(s.name))) for s in topology.sites if is_payer(s)]
+    elif not weights:
+        owners = (names for name, names in _index_sites(topology).items() if _has_words(line, name))
+        weights = [(site, 1) for site in next(owners, ())]
+    total = sum(weight for _, weight in weights)
+    return sum(weight for site, weight in weights if site in sites) / total if total else 0.0
 
 
 def _name_inputs(line: BillLine, sampler: PriceSampler) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from meshlab.model import Machine, Topology
 from meshlab.model.components import Host, Site
@@ -52,6 +52,8 @@ class BillLine:
     is_hourly: bool = False
     is_depreciation: bool = False
     """Whether it spreads a purchase over the months of its use, so that no monthly invoice has it."""
+    billed_by: Literal["aws", "rack", ""] = ""
+    """The billing category of the sites that share it, if its item names none."""
 
     def charge_to(self, machines: Iterable[Machine]) -> BillLine:
         """Return the line, divided evenly among some machines."""

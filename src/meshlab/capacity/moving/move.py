@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from dataclasses import dataclass
 from datetime import date
 from functools import cached_property
@@ -14,8 +13,7 @@ from meshlab.capacity.cost.payback import compute_payback_months
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.moving.stages import Transition, list_transitions
 from meshlab.capacity.purchasing.lead_times import count_lead_days
-from meshlab.model import Link, Machine, Topology
-from meshlab.model.components import Uplink
+from meshlab.model import Machine, Topology
 from meshlab.model.resolved_design import resolve
 
 _DAYS_PER_MONTH = HOURS_PER_MONTH / 24
@@ -35,7 +33,7 @@ class Stage:
         before, after = self.transition.before, self.transition.after
         machines = [machine for machine in after.machines if _needs_delivery(machine, before)]
         kinds = []
-        if _has_faster_link(before, after):
+        if self.transition.faster_links:
             kinds.append("uplink")
         if any(host.name not in before for host in after.hosts):
             kinds.append("server")
@@ -107,9 +105,3 @@ def _needs_delivery(new: Machine, before: Topology) -> bool:
     old = before.machine(new.name)
     hardware = ("site", "offer", "instance_type", "cores", "memory", "disks", "network_rate")
     return any(getattr(old, field) != getattr(new, field) for field in hardware)
-
-
-def _has_faster_link(before: Topology, after: Topology) -> bool:
-    old_rates = {link.name: link.bandwidth for link in before if isinstance(link, Link | Uplink)}
-    links = (link for link in after if isinstance(link, Link | Uplink))
-    return any(link.bandwidth > old_rates.get(link.name, math.inf) for link in links)

@@ -8,11 +8,12 @@ A chain goes from its old replicas to its new ones in one stage. With a stage fo
 layouts that survive more than the chosen one, and `check` refuses to give up that protection.
 
 A server that gets other clients loses its data. So its replica first moves to a temporary copy, a "stand-in", and then
-back.
+back. Of chains that swap servers, one waits on stand-ins until the others have moved.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, fields, replace
 
@@ -33,7 +34,8 @@ class Transition:
     sync_days
         How long its replicas sync.
     vacated
-        The servers that it leaves without a replica. They are paid for during that sync, beside their successors.
+        The servers that it or an earlier change leaves without a replica, except the spares of the chosen design.
+        They are paid for during that sync, beside their successors.
     """
 
     before: Topology
@@ -41,31 +43,49 @@ class Transition:
     sync_days: int = 0
     vacated: tuple[str, ...] = ()
 
+    @property
+    def faster_links(self) -> list[Link | Uplink]:
+        """The links and uplinks for which it orders more bandwidth."""
+        old_rates = {link.name: link.bandwidth for link in self.before if isinstance(link, Link | Uplink)}
+        links = (link for link in self.after if isinstance(link, Link | Uplink))
+        return [link for link in links if link.bandwidth > old_rates.get(link.name, math.inf)]
+
 
 def list_transitions(today: Topology, chosen: Topology) -> list[Transition]:
     """Return the changes that lead from one design to the other; none if they are equal."""
     transitions: list[Transition] = []
-    current = today
-    for design, sync_days, vacated in _iter_designs(today, chosen):
+    roles = _list_roles(today, chosen)
+    spares = {machine.name for machine in chosen.machines} - _find_servers(chosen, roles)
+    current, used = today, _find_servers(today, roles)
+    for design, sync_days in _iter_designs(today, chosen):
         if _differs(current, design):
+            busy = _find_servers(design, roles)
+            used |= busy
+            vacated = tuple(m.name for m in design.machines if m.name in used - busy - spares)
             transitions.append(Transition(current, design, sync_days, vacated))
             current = design
     return transitions
 
 
-def _iter_designs(today: Topology, chosen: Topology) -> Iterator[tuple[Topology, int, tuple[str, ...]]]:
-    """Yield each design on the way, with the `sync_days` and the `vacated` servers of the change to it."""
-    roles = dict.fromkeys(w.role for w in (*today.workloads, *chosen.workloads) if w.is_blockchain)
-    changing = [role for role in roles if _describe_chain(today, role) != _describe_chain(chosen, role)]
+def _iter_designs(today: Topology, chosen: Topology) -> Iterator[tuple[Topology, int]]:
+    """Yield each design on the way, with the `sync_days` of the change to it."""
+    changing = [
+        r for r in _list_roles(today, chosen) if _describe_chain(today, r) != _describe_chain(chosen, r)
+    ]
     sync_days = {role: _count_sync_days(today, chosen, role) for role in changing}
-
-    def rank(role: str) -> tuple[bool, int]:
-        """A chain that takes another's server waits for it. A long sync must not delay the short ones."""
-        gained = _find_servers(chosen, [role]) - _find_servers(today, [role])
-        return not gained.isdisjoint(_find_servers(today, changing)), sync_days[role]
-
-    pending = sorted(changing, key=rank)
-    yield _build_partial(today, chosen, pending), 0, ()
+    # A long sync must not delay the short ones, but a chain that takes another's server waits for it.
+    waiting, pending = sorted(changing, key=sync_days.__getitem__), []
+    while waiting:
+        role = min(waiting, key=lambda role: bool(_list_occupied_servers(today, chosen, role, waiting)))
+        if occupied := _list_occupied_servers(today, chosen, role, waiting):
+            stocked, stand_ins = _add_stand_ins(today, chosen, occupied)
+            parked = _move_replicas(_restore_machines(chosen, stocked, stand_ins.values()), role, stand_ins)
+            yield from _iter_designs(today, parked)
+            yield from _iter_designs(parked, chosen)
+            return
+        waiting.remove(role)
+        pending.append(role)
+    yield _build_partial(today, chosen, pending), 0
     while pending:
         role, *pending = pending
         leaving = _find_servers(today, [role]) - _find_servers(today, pending)
@@ -75,14 +95,24 @@ def _iter_designs(today: Topology, chosen: Topology) -> Iterator[tuple[Topology,
             stocked, stand_ins = _add_stand_ins(today, chosen, switched)
             names = tuple(stand_ins.values())
             detour = _restore_machines(_build_partial(today, chosen, pending, vacated), stocked, names)
-            yield _move_replicas(detour, role, stand_ins), days, (*vacated, *switched)
-            yield _restore_machines(arrived, stocked, names), days, names
-            yield arrived, 0, ()
-        elif vacated and days:
-            yield _build_partial(today, chosen, pending, vacated), days, vacated
-            yield arrived, 0, ()
-        else:
-            yield arrived, days, ()
+            yield _move_replicas(detour, role, stand_ins), days
+            yield _restore_machines(arrived, stocked, names), days
+        elif days and vacated:
+            yield _build_partial(today, chosen, pending, vacated), days
+        yield arrived, 0 if switched or vacated else days
+
+
+def _list_roles(today: Topology, chosen: Topology) -> list[str]:
+    return list(dict.fromkeys(w.role for w in (*today.workloads, *chosen.workloads) if w.is_blockchain))
+
+
+def _list_occupied_servers(
+    today: Topology, chosen: Topology, role: str, waiting: Collection[str]
+) -> list[str]:
+    """Return the servers that a chain gains, and that one of the `waiting` chains has yet to leave."""
+    leaving = (_find_servers(today, [other]) - _find_servers(chosen, [other]) for other in waiting)
+    gained = _find_servers(chosen, [role]) - _find_servers(today, [role])
+    return sorted(gained & set().union(*leaving))
 
 
 def _list_switched_servers(today: Topology, chosen: Topology, role: str) -> list[str]:
@@ -118,10 +148,10 @@ def _differs(one: Topology, other: Topology) -> bool:
 
 
 def _list_settings(design: Topology) -> tuple[object, ...]:
+    """Return all but the components. Like a candidate site, an offer is no part of the cluster."""
     names = (field.name for field in fields(Topology) if field.compare)
-    return tuple(
-        getattr(design, name) for name in names if name not in ("components", "candidates", "origin")
-    )
+    others = (name for name in names if name not in ("components", "candidates", "origin", "tables"))
+    return replace(design.tables, offers=()), *(getattr(design, name) for name in others)
 
 
 def _list_chains(design: Topology, roles: Collection[str]) -> list[Workload]:

@@ -52,21 +52,29 @@ def capacity_plan(
     comparison
         The table of `meshlab.compare` for this design and others, with its headline as the caption.
     decision
-        A design to move to. The first page is then about that move, and the rest about the design as it is.
+        A design to move to. The first page is then about that move, if there is any, and the rest about the design
+        as it is.
     signed
         The date and author for the header.
     """
     sources = Sources(results.topology, design or results.topology.name, results.day)
     risks = rank_risks(results, sources)
     opening = summary.summarise(results, sources, searched, risks)
+    if decision and not decision.move.stages:
+        opening = replace(opening, headline=(*opening.headline, move.describe_no_move(decision, sources)))
+        decision = None
     first_page, appendix = summary.build_sections(opening, results, sources)
     front: tuple[Section | None, ...] = (first_page,)
     if decision:
         front = (*move.build_sections(decision, sources), replace(first_page, title="Without the move"))
         lines = (*opening.headline, opening.context[-1])
         alternative = ("Without the move:", *(part for line in lines for part in (" ", *line)))
-        headline = move.build_headline(decision, sources)
-        opening = replace(opening, headline=headline, context=(alternative,))
+        opening = replace(
+            opening,
+            headline=move.build_headline(decision, sources),
+            context=(alternative,),
+            risks_heading="Main risks without the move",
+        )
     candidates = (
         *front,
         appendix,

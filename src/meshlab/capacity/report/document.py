@@ -164,6 +164,7 @@ class Summary:
     """What is always shown with the headline: the limits that the headline does not name, and last the bill."""
     details: tuple[Line, ...] = ()
     risks: tuple[Risk, ...] = ()
+    risks_heading: str = "Main risks"
     verdicts: tuple[Verdict, ...] = ()
     chains: Table | None = None
     """One row for each blockchain workload."""

@@ -39,7 +39,7 @@ def format_risks(summary: Summary) -> list[str]:
         f"{number}. {to_plain_text(risk.line)}. {to_plain_text(risk.action)}."
         for number, risk in enumerate(summary.risks, 1)
     ]
-    return _add_heading("Main risks", risks)
+    return _add_heading(summary.risks_heading, risks)
 
 
 def _add_heading(heading: str, items: list[str]) -> list[str]:

@@ -11,14 +11,16 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import NamedTuple
 
+from meshlab.capacity.cost.hardware import estimate_purchase
+from meshlab.capacity.cost.offers import sum_setup_fees
 from meshlab.capacity.evaluated_design import EvaluatedDesign, is_worse
+from meshlab.capacity.examples import list_example_notes
 from meshlab.capacity.moving.move import Move
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import build_row
 from meshlab.capacity.report.document import Basis, Block, ItemList, Line, Section, Sentence, Table, numbered
 from meshlab.capacity.service_changes import list_request_changes, pair_chains
-from meshlab.capacity.usage.sample import SAMPLE_USAGE_NOTE
 from meshlab.review.blockers import describe_blockers, describe_coming_fork
 from meshlab.simulate.paths.hops import format_failed_share
 
@@ -52,12 +54,19 @@ def build_headline(decision: Decision, sources: Sources) -> tuple[Line, ...]:
         _describe_failed_checks(decision),
         _describe_excess(decision),
     )
-    texts = (*flaws, _describe_price(decision), _describe_gain(decision))
+    examples = ". ".join(list_example_notes(chosen.topology))
+    texts = (*flaws, _describe_price(decision), _describe_gain(decision), examples)
     basis = _get_basis(decision, sources)
     return tuple(numbered(formatting.to_sentence(text), basis) for text in texts if text)
 
 
-def build_sections(decision: Decision, sources: Sources) -> tuple[Section, Section | None]:
+def describe_no_move(decision: Decision, sources: Sources) -> Line:
+    """Return the sentence for a plan whose chosen design needs no stage."""
+    text = f'The design "{decision.chosen.label}" equals the current one, so there is no move to decide.'
+    return numbered(text, _get_basis(decision, sources))
+
+
+def build_sections(decision: Decision, sources: Sources) -> tuple[Section, Section]:
     """Return the page for whoever approves the move, and a section with every change of each stage."""
     basis = _get_basis(decision, sources)
     page: list[Block | None] = [
@@ -71,12 +80,13 @@ def build_sections(decision: Decision, sources: Sources) -> tuple[Section, Secti
         changes = "; ".join((*text.actions, *text.edits))
         problems = f" It fails `check`: {'; '.join(text.problems)}." if text.problems else ""
         items.append(numbered(f"Stage {number}: {changes}.{problems}", basis))
-    changes_section = Section("Every change of the move", (ItemList(tuple(items)),)) if items else None
+    changes_section = Section("Every change of the move", (ItemList(tuple(items)),))
     return Section("Decision", tuple(filter(None, page))), changes_section
 
 
 def _get_basis(decision: Decision, sources: Sources) -> Basis:
-    return sources.basis("move", sources.cite_setting("chosen design", decision.chosen.label))
+    label = sources.cite_setting("chosen design", decision.chosen.label)
+    return sources.basis("move", label, *sources.cite_examples(decision.chosen.topology))
 
 
 def _describe_failed_checks(decision: Decision) -> str:
@@ -99,8 +109,6 @@ def _describe_excess(decision: Decision) -> str:
 
 def _describe_price(decision: Decision) -> str:
     today, chosen, move = decision.today, decision.chosen, decision.move
-    if not move.stages:
-        return f'The design "{chosen.label}" equals the current one, so there is nothing to decide'
     text = f'The move to "{chosen.label}" costs {move.usd_once:,.0f} USD once'
     extra = chosen.compute_extra_cost(today)
     if extra is None:
@@ -127,7 +135,7 @@ def _describe_gain(decision: Decision) -> str:
     """Compare the failed requests. A missed fork is a flaw of its own, so clients count as upgraded."""
     today, chosen = decision.today.upgraded, decision.chosen.upgraded
     old, new = today.failed_request_fraction, chosen.failed_request_fraction
-    if not (decision.move.stages and today.requests and chosen.requests):
+    if not (today.requests and chosen.requests):
         return ""
     if math.isnan(old + new):
         return "What users gain is unknown, because a failure rate is missing"
@@ -140,7 +148,7 @@ def _describe_gain(decision: Decision) -> str:
     return text
 
 
-def _build_stage_table(decision: Decision, basis: Basis) -> Table | None:
+def _build_stage_table(decision: Decision, basis: Basis) -> Table:
     start = decision.today.resolved.day
     rows = []
     for number, (stage, text) in enumerate(zip(decision.move.stages, decision.texts, strict=True), 1):
@@ -154,7 +162,7 @@ def _build_stage_table(decision: Decision, basis: Basis) -> Table | None:
         start = end
     caption = ("What to order and when; each stage starts when the one before is done",)
     headings = ("stage", "start", "done by", "once (USD)", "bill (USD/month)")
-    return Table(caption, headings, tuple(rows)) if rows else None
+    return Table(caption, headings, tuple(rows))
 
 
 def _build_chain_table(decision: Decision, basis: Basis) -> Table | None:
@@ -168,13 +176,19 @@ def _build_chain_table(decision: Decision, basis: Basis) -> Table | None:
             _describe_chain(today, old.main.name, groups),
             _describe_chain(chosen, new.main.name, groups),
         )
-        cells = (
-            one if one == other else f"{one} → {other}" for one, other in zip(before, after, strict=True)
-        )
+        cells = map(_format_change, before, after, strict=True)
         rows.append(build_row((new.main.name, *cells), basis))
     latencies = [f"p99 for {group} (ms)" for group in groups] if len(groups) > 1 else ["p99 (ms)"]
     headings = ("chain", "replicas", "survives loss of", *latencies, "failed requests")
     return Table(("What users get: today → afterwards",), headings, tuple(rows)) if rows else None
+
+
+def _format_change(before: str, after: str) -> str:
+    """A mark colours its cell, so only that of the state afterwards is kept."""
+    if before == after:
+        return after
+    mark = "✖ " if after.startswith("✖") else ""
+    return f"{mark}{before.removeprefix('✖ ')} → {after.removeprefix(mark)}"
 
 
 def _describe_chain(design: EvaluatedDesign, name: str, groups: list[str]) -> tuple[str, ...]:
@@ -193,12 +207,13 @@ def _format_p99(seconds: float | None) -> str:
 
 
 def _iter_notes(decision: Decision) -> Iterator[str]:
-    chosen = decision.chosen
+    chosen, move = decision.chosen, decision.move
+    yield f"Without the move: {decision.today.headroom.first_limit.answer}"
     yield f"After the move: {chosen.headroom.first_limit.answer}"
-    if any(stage.transition.vacated for stage in decision.move.stages):
+    if estimate_purchase(move.today, move.chosen, move.sampler) > sum_setup_fees(move.today, move.chosen):
+        yield "The one-off cost buys hardware. The bills also depreciate it, so do not add the two"
+    if any(stage.transition.vacated for stage in move.stages):
         yield "The one-off cost includes the old servers' share of the bill while their successors sync"
     if chosen.cost.missing:
         items = [item.partition(":")[0] for item in chosen.cost.missing]
         yield f"The bills leave out what has no price: {formatting.join_names(items)}"
-    if SAMPLE_USAGE_NOTE in chosen.topology.inputs.notes:
-        yield SAMPLE_USAGE_NOTE

@@ -49,6 +49,7 @@ def get_basis(results: Answers, sources: Sources) -> Basis:
         sources.cite_spec("requests and node sizes", f"{workloads} on {nodes}"),
         sources.cite_setting("growth data", growth),
         sources.cite_setting("horizon", formatting.span(results.horizon)),
+        *sources.cite_examples(results.topology),
         *_cite_purchases(results, sources),
     )
 

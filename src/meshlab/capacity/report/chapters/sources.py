@@ -14,6 +14,7 @@ from pathlib import PurePath
 from typing import TYPE_CHECKING
 
 from meshlab.base.units import humanize_duration
+from meshlab.capacity.examples import EXAMPLE_SOURCE, list_example_notes
 from meshlab.capacity.forecast import list_workload_sizes
 from meshlab.capacity.provenance import split_source
 from meshlab.capacity.report.chapters.methods import INPUT_METHOD
@@ -164,6 +165,10 @@ class Sources:
     def cite_spec(self, field: str, value: str, source: str = "[T]") -> str:
         """Cite a value of the spec. The source tag [T] means that the user stated it."""
         return self._cite(f"{self.design}: {field}", value, source)
+
+    def cite_examples(self, design: Topology) -> tuple[str, ...]:
+        """Cite the invented inputs of a design."""
+        return tuple(self._cite(note, "", EXAMPLE_SOURCE) for note in list_example_notes(design))
 
     def cite_setting(self, name: str, value: str) -> str:
         """Cite an option with which the plan was made."""

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.capacity.chains import list_unknown_inputs
+from meshlab.capacity.examples import list_example_notes
 from meshlab.capacity.forecast.demand import RESOURCES
 from meshlab.capacity.purchasing.ledger import build_ledger
 from meshlab.capacity.purchasing.schedule import summarize_purchases
@@ -43,7 +44,6 @@ from meshlab.capacity.report.document import (
     Verdict,
     numbered,
 )
-from meshlab.capacity.usage.sample import SAMPLE_USAGE_NOTE
 from meshlab.review.blockers import describe_blockers, describe_coming_fork
 from meshlab.simulate.verdict.headlines import describe_first_failure
 from meshlab.simulate.verdict.row import Status
@@ -84,9 +84,8 @@ def summarise(
         verdict.assess_priority(results, risks, fix, sources),
         *verdict.list_verdicts(results, sources, search),
     )
-    money = schedule.notes
-    if SAMPLE_USAGE_NOTE in results.topology.inputs.notes:
-        money.append(SAMPLE_USAGE_NOTE)
+    ordered = sizing.fix.apply(results.topology) if sizing.fix else results.topology
+    money = [*schedule.notes, *list_example_notes(ordered)]
     details = (note for note in (*notes, *_list_details(results)) if note not in (*limits, *money))
     ledger = build_ledger(schedule, _MAX_LISTED_ORDERS)
     parts = bill_parts.split_bill(results, round(schedule.usd_today))
