@@ -14,9 +14,6 @@ from pathlib import Path
 from meshlab.emulate.faults.recipes import recipe
 from meshlab.incident.catalogue.interface import FaultDefinition
 from meshlab.incident.catalogue.table import BUILT_IN, FAULTS
-from meshlab.incident.rank.fault_ids import get_fault_id
-from meshlab.incident.rank.simulation.candidates import candidates
-from meshlab.model.spec import reference
 
 PAGE = Path(__file__).parents[1] / "docs" / "faults.md"
 SECTION_GROUPS = {
@@ -126,8 +123,8 @@ These are the infrastructure faults of SREGym/SREGym at ba07faf1 and itbench-hub
 model-labelled from their descriptions; **neither benchmark was run**. *Modeled* and *injectable* refer to a fault's
 effect, not its mechanism. *Ranked* means that the catalog has it, not that their instance would be diagnosed.
 
-| Benchmark fault | meshlab fault | Modeled | Injectable | Ranked | Identified from |
-|---|---|---|---|---|---|"""
+| Benchmark fault | meshlab fault | Modeled | Injectable | Ranked |
+|---|---|---|---|---|"""
 BENCHMARK_FAULTS = {
     "SREGym kubelet_crash": "kubelet-away",
     "SREGym kubelet_eviction_threshold_misconfig": "evicted",
@@ -174,17 +171,12 @@ def render_page() -> str:
 
 
 def _render_benchmark_rows() -> Iterator[str]:
-    cluster = reference()
-    recordable_fault_ids = {
-        get_fault_id(candidate, cluster) for candidate in candidates(cluster) if candidate.fault
-    }
     for problem, fault_id in BENCHMARK_FAULTS.items():
         injection = FAULTS[fault_id].injection
         injectable = ["effect"] * bool(injection.effect) + ["log text"] * bool(injection.symptoms)
         modelled = "yes" if FAULTS[fault_id].scenario else "no"
         ranked = "yes" if fault_id in FAULTS else "no"
-        evidence = "recording or logs" if fault_id in recordable_fault_ids else "logs"
-        cells = (problem, fault_id, modelled, ", ".join(injectable) or "no", ranked, evidence)
+        cells = (problem, fault_id, modelled, ", ".join(injectable) or "no", ranked)
         yield f"| {' | '.join(cells)} |"
 
 

@@ -2,7 +2,7 @@
 
 python scripts/real_faults.py incidents            # single faults, pairs and fault-free runs; about an hour
 python scripts/real_faults.py incidents --list     # only list the incidents
-MESHLAB_REAL=incidents pytest -s -m long tests/incident/accuracy/test_real.py    # evaluate the diagnoses
+meshlab incident recheck incidents                 # rank their causes
 
 The seed determines the order, the targets and which faults heal during the recording. The cluster is repaired
 and reused between incidents, so its logs also contain earlier faults.

@@ -10,9 +10,7 @@ import os
 import signal
 import sys
 from collections.abc import Iterator
-from dataclasses import replace
 from functools import cache
-from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -77,7 +75,6 @@ LONGEST_FIRST = (
     "emulate/kubernetes/test_faults.py",
     "emulate/pods/test_vault.py",
     "emulate/test_etcd.py",
-    "incident/rank/test_combined_ranking.py",
     "project/test_scripts.py",
     "notebooks/test_browser.py",
     "notebooks/test_diagram_browser.py",
@@ -250,29 +247,6 @@ def moto(loop: BackgroundLoop) -> Iterator[MotoBackend]:
     loop.run(backend.start())
     yield backend
     loop.run(backend.stop())
-
-
-@pytest.fixture(scope="session")
-def simulations() -> list[tuple[object, dict]]:
-    return []
-
-
-@pytest.fixture(scope="module")
-def shared_simulations(simulations: list[tuple[object, dict]]) -> Iterator[None]:
-    """Let `explain` reuse its simulations for an equal topology and parameters. Not for tests of reproducibility."""
-    explain = import_module("meshlab.incident.rank.simulation.explain")
-    create_simulator = explain.create_simulator
-
-    def shared(*arguments: object) -> object:
-        stage = create_simulator(*arguments)
-        inputs = (stage.topology, stage.parameters)
-        if all(inputs != known for known, _ in simulations):
-            simulations.append((inputs, {}))
-        return replace(stage, cache=next(memory for known, memory in simulations if known == inputs))
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(explain, "create_simulator", shared)
-        yield
 
 
 def list_skip_reasons(config: pytest.Config) -> list[str]:

@@ -16,7 +16,6 @@ unclean-shutdown:
     prevent: 'stop the client cleanly: give it time to save its state, and keep free space on its volume'
     never: 'do not delete its database or restart it: the replay would start over'
   scenario: 'rewind: ethereum, by: 4d'
-  names-scenario: true
   injection:
     effect: restart ethereum --machine worker-2
     symptoms: inject-log unclean-shutdown worker-2
@@ -338,7 +337,6 @@ chain-stands:
     do: check its peers and, for Ethereum, its other client
     why: it is waiting for blocks that do not arrive
   scenario: 'halt: solana, for: 5h'
-  names-scenario: true
   injection:
     effect: halt solana
 

@@ -5,7 +5,6 @@ slow-disk:
   role: cause
   severity: major
   leads-to: [election, no-leader, lease, unhealthy, peer-lost, timeout, hardware, stalled, slow]
-  explained-by: [hardware]
   signatures:
     - program: [kernel]
       event: [slow-disk]
@@ -18,7 +17,6 @@ slow-disk:
     why: a leader that waits for its disk sends heartbeats late and loses leadership
     never: 'do not just raise the election timeout: API writes would still wait for the disk'
   scenario: 'stall-disk: master-1, for: 1m'
-  names-scenario: true
   injection:
     effect: stall-disk master-1
 
@@ -76,7 +74,6 @@ nospace:
     why: compaction alone frees no disk space, and the alarm stays until it is disarmed
     never: 'do not defragment all members at once: a member blocks while it is defragmented'
   scenario: 'fill: etcd'
-  names-scenario: true
   injection:
     effect: fill etcd
 
@@ -177,7 +174,6 @@ removed-alive:
     destructive-commands: talosctl -n {address} reset --system-labels-to-wipe=EPHEMERAL --graceful=false --reboot
     confirmed-by: etcd-member-down
   scenario: 'remove: etcd, machine: master-2'
-  names-scenario: true
   injection:
     effect: member remove master-2
 
@@ -207,7 +203,6 @@ members-differ:
   severity: major
   persistent: true
   leads-to: [peer-lost, election, no-leader, lease, unhealthy]
-  explained-by: [zombie-voters]
   check: talosctl etcd members
   advice:
     do: compare the member list with the running control plane nodes before adding a member
@@ -215,7 +210,6 @@ members-differ:
     destructive: remove members that no longer exist, one at a time
     confirmed-by: dead-voter
   scenario: 'add-voter: etcd'
-  names-scenario: true
   injection:
     effect: member ghost master-1
 
@@ -308,7 +302,6 @@ members-ended:
   severity: critical
   persistent: true
   leads-to: [crash, peer-lost, election, no-leader, lease, unhealthy]
-  explained-by: [oom-kill, container-oom, killed-by-oom-controller, crash, killed, open-files, limit, evicted, vault-ended, corrupt, lost-log, removed-alive, full-disk, damaged-chain, missed-fork, missed-upgrade, certificate, not-yet-valid, certificate-name, certificate-authority, certificate-shown]
   check: talosctl -n {address} logs etcd
   advice:
     do: read the last log lines of one member, and revert the latest change made to all of them

@@ -35,7 +35,6 @@ deleted:
     why: a kubelet registers its node only at startup
     commands: talosctl -n {address} service kubelet restart
   scenario: 'delete-node: worker-1'
-  names-scenario: true
   injection:
     effect: delete-node worker-1
 
@@ -94,7 +93,6 @@ kubelet-away:
   severity: major
   persistent: true
   leads-to: [lease, unhealthy, pending]
-  explained-by: [stale-connection, runtime-hangs, dns, name-gone, ports-used-up]
   check: talosctl -n {address} service kubelet
   advice:
     do: restart the kubelet on {component} within 5 minutes
@@ -166,7 +164,6 @@ api-away:
   severity: critical
   during-boot: true
   leads-to: [lease, unhealthy]
-  explained-by: [oom-kill, container-oom, killed-by-oom-controller, crash, killed, open-files, limit, evicted, vault-ended, corrupt, lost-log, removed-alive, full-disk, damaged-chain, missed-fork, missed-upgrade]
   signatures:
     - event: [lease]
       error: 'dial tcp \S+ (?:connect: )?(?:connection refused|i/o timeout|no route to host|network is unreachable)'
@@ -228,7 +225,6 @@ webhook:
     why: the API server waits for the webhook before every matching write
     never: 'do not restart the control plane: its controllers wait for the same webhook'
   scenario: 'refuse-pods: kubernetes-api'
-  names-scenario: true
   injection:
     symptoms: inject-log webhook worker-1
     log:

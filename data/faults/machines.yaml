@@ -7,7 +7,6 @@ machine-lost:
   severity: critical
   persistent: true
   leads-to: [peer-lost, sealed, instance, diskless, disruptive-rejoin, unclean-shutdown, mesh-down, election, no-leader, lease, unhealthy]
-  explained-by: [terminated-by-asg, terminated-by-aws, terminated-by-person, instance, instance-impaired, kernel-failed, hardware]
   check: talosctl -n {address} version
   advice:
     do: restore power or connectivity to {component}, then unseal its Vault pod if it has one
@@ -23,13 +22,11 @@ machine-restarted:
   role: intermediate
   severity: minor
   leads-to: [peer-lost, sealed, instance, diskless, disruptive-rejoin, unclean-shutdown, mesh-down, election, no-leader, lease, unhealthy]
-  explained-by: [kernel-failed, diskless]
   check: talosctl -n {address} dmesg
   advice:
     do: find out why it rebooted, and unseal its Vault pod if it has one
     why: a Vault server with a Shamir seal stays sealed after a restart
   scenario: 'restart: master-2'
-  names-scenario: true
   injection:
     effect: restart master-2
 
@@ -40,13 +37,11 @@ machine-hangs:
   severity: critical
   persistent: true
   leads-to: [peer-lost, sealed, instance, diskless, disruptive-rejoin, unclean-shutdown, mesh-down, election, no-leader, lease, unhealthy]
-  explained-by: [stalled, instance-impaired, kernel-failed]
   check: talosctl -n {address} dmesg
   advice:
     do: check its console, then reboot it
     why: it is powered on but does not respond
   scenario: 'pause: master-2'
-  names-scenario: true
   injection:
     effect: pause master-2
 
@@ -247,7 +242,6 @@ ended:
   role: symptom
   severity: major
   leads-to: [unhealthy, peer-lost, sealed, chain-stands, election, no-leader]
-  explained-by: [oom-kill, container-oom, killed-by-oom-controller, crash, killed, open-files, limit, evicted, vault-ended, corrupt, lost-log, removed-alive, full-disk, damaged-chain, missed-fork, missed-upgrade, certificate, not-yet-valid, certificate-name, certificate-authority, certificate-shown, misjoined, second-cluster, keeper-away, other-keys]
   signatures:
     - not-program: [kernel]
       event: [crash]
@@ -270,14 +264,12 @@ disk-lost:
   severity: critical
   persistent: true
   leads-to: [chain-stands, crash]
-  explained-by: [hardware, filesystem]
   check: talosctl -n {address} get disks
   advice:
     do: check whether the disk is still attached
     why: without the disk, its chain node has to resync
     destructive: replace the disk and let the chain node resync
   scenario: 'lose-disk: worker-1'
-  names-scenario: true
   injection:
     effect: pull-disk worker-1
 
@@ -288,7 +280,6 @@ process-lost:
   severity: major
   persistent: true
   leads-to: [chain-stands, unhealthy]
-  explained-by: [oom-kill, container-oom, killed-by-oom-controller, crash, killed, open-files, limit, evicted, vault-ended, corrupt, lost-log, removed-alive, full-disk, damaged-chain, missed-fork, missed-upgrade, pod-security, no-place, addresses-used-up, network-plugin, image, volume, volume-held, unclean-shutdown, bad-snapshot, duplicate-identity]
   check: kubectl get pods -A -o wide
   advice:
     do: read its last log lines
@@ -770,7 +761,7 @@ instance-impaired:
   role: cause
   severity: critical
   persistent: true
-  leads-to: [peer-lost, sealed, instance, diskless, disruptive-rejoin, unclean-shutdown, mesh-down, election, no-leader, lease, unhealthy]
+  leads-to: [stopped, peer-lost, sealed, instance, diskless, disruptive-rejoin, unclean-shutdown, mesh-down, election, no-leader, lease, unhealthy]
   check: aws ec2 describe-instance-status --include-all-instances
   advice:
     do: check the status checks of {component}, and drain it
@@ -787,7 +778,7 @@ terminated-by-asg:
   role: cause
   severity: critical
   persistent: true
-  leads-to: [peer-lost, sealed, instance, diskless, disruptive-rejoin, unclean-shutdown, mesh-down, election, no-leader, lease, unhealthy]
+  leads-to: [stopped, peer-lost, sealed, instance, diskless, disruptive-rejoin, unclean-shutdown, mesh-down, election, no-leader, lease, unhealthy]
   check: aws autoscaling describe-scaling-activities
   advice:
     do: suspend AZRebalance, ReplaceUnhealthy and Terminate, and check whether {component} is still an etcd member
@@ -807,7 +798,7 @@ terminated-by-person:
   role: cause
   severity: critical
   persistent: true
-  leads-to: [peer-lost, sealed, instance, diskless, disruptive-rejoin, unclean-shutdown, mesh-down, election, no-leader, lease, unhealthy]
+  leads-to: [stopped, peer-lost, sealed, instance, diskless, disruptive-rejoin, unclean-shutdown, mesh-down, election, no-leader, lease, unhealthy]
   check: aws cloudtrail lookup-events
   advice:
     do: start {component} if it was stopped
@@ -823,7 +814,7 @@ terminated-by-aws:
   role: cause
   severity: critical
   persistent: true
-  leads-to: [peer-lost, sealed, instance, diskless, disruptive-rejoin, unclean-shutdown, mesh-down, election, no-leader, lease, unhealthy]
+  leads-to: [stopped, peer-lost, sealed, instance, diskless, disruptive-rejoin, unclean-shutdown, mesh-down, election, no-leader, lease, unhealthy]
   check: aws ec2 describe-instance-status --include-all-instances
   advice:
     do: start {component} if it was stopped

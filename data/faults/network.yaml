@@ -34,7 +34,6 @@ cut-apart:
   severity: critical
   persistent: true
   leads-to: [timeout, peer-lost, sealed, chain-stands, webhook, pending, provider-away, dns, election, no-leader, lease, unhealthy]
-  explained-by: [mesh-pair-down, mtu]
   check: talosctl get kubespanpeerstatuses
   advice:
     do: compare the peers' byte counters at both ends, then check firewalls and routes between them
@@ -50,13 +49,11 @@ slow-path:
   role: intermediate
   severity: major
   leads-to: [timeout, peer-lost, sealed, chain-stands, webhook, pending, provider-away, dns, election, no-leader, lease, unhealthy]
-  explained-by: [connections-full]
   check: talosctl -n {address} get kubespanpeerstatuses
   advice:
     do: measure latency and packet loss in both directions
     why: tunnels stay up while every request is delayed
   scenario: 'degrade: [us-east-1, dc-1], latency: 200ms'
-  names-scenario: true
   injection:
     effect: delay us-east-1 dc-1 200ms
 
@@ -283,7 +280,6 @@ mtu:
     do: lower the MTU of the pod interfaces to the path MTU
     why: oversized packets are dropped silently, so small requests work and large responses hang
   scenario: 'narrow: [us-east-1, dc-1]'
-  names-scenario: true
   injection:
     effect: mtu-blackhole us-east-1 dc-1
 

@@ -84,7 +84,6 @@ audit-blocked:
     why: Vault rejects requests that it cannot audit, and recovers as soon as one device is writable
     never: 'do not restart the standbys: they come back sealed'
   scenario: 'block-audit: vault, for: 12m'
-  names-scenario: true
   injection:
     symptoms: inject-log audit-blocked master-2
     log:
@@ -257,7 +256,6 @@ vaults-ended:
   subject: vault
   persistent: true
   leads-to: [unhealthy, election, no-leader]
-  explained-by: [oom-kill, container-oom, killed-by-oom-controller, crash, killed, open-files, limit, evicted, vault-ended, corrupt, lost-log, removed-alive, full-disk, damaged-chain, missed-fork, missed-upgrade]
   check: kubectl get pods -A -o wide -l 'app.kubernetes.io/name in (vault,openbao)'
   advice:
     do: restart and unseal them
@@ -299,7 +297,6 @@ sealed:
     do: unseal {component} with the required number of key shares, and find out why it was sealed or restarted
     why: a sealed server neither votes nor serves requests
   scenario: 'seal: vault, machine: master-2'
-  names-scenario: true
   injection:
     effect: seal
 

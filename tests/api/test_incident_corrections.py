@@ -234,22 +234,20 @@ def test_invalid_file_is_named(saved: Path, document: object, error: str) -> Non
 
 
 @pytest.mark.long
-@pytest.mark.usefixtures("shared_simulations")
 def test_replay_of_a_recording_follows_the_edits(tmp_path: Path) -> None:
     analyse_recording(write_leader_failure(tmp_path), meshlab.reference(), about={"profile": "embedded"})
     recording = meshlab.load_incident(tmp_path)
     first = recording.causes().loc[1, "cause"]
 
-    other = recording.with_cause("machine-lost=worker-2")._post_mortem
-    assert other.replay.scenario.faults[0].targets == ("worker-2",)
-    assert other.report.facts.replay_check.reproduces is False
+    other = recording.with_cause("machine-lost=worker-2")
+    assert other.scenario.faults[0].targets == ("worker-2",)
+    assert other.replay().matches is False
 
     assert first not in recording.without_cause(1).causes()["cause"].tolist()
 
     recording.with_cause(WRITTEN, fault="unknown", evidence="samples.jsonl:5").save(tmp_path)
-    written = meshlab.load_incident(tmp_path)._post_mortem
-    assert written.replay.scenario.faults == () and WRITTEN in str(written.report.sections)
-    assert written.to_dict()["causes"][0]["name"] == WRITTEN
+    written = meshlab.load_incident(tmp_path)
+    assert written.scenario is None and written.causes().loc[1, "cause"] == WRITTEN
 
 
 @pytest.mark.parametrize("evidence", [None, "cp-1/service-logs/etcd.log:43-49"])

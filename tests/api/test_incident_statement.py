@@ -149,7 +149,6 @@ def test_error_in_a_statement_names_its_line(bare, tmp_path: Path, old: str, new
 
 
 @pytest.mark.long
-@pytest.mark.usefixtures("shared_simulations")
 def test_proposal_for_a_recording_matches_it(tmp_path: Path) -> None:
     analyse_recording(write_leader_failure(tmp_path), meshlab.reference(), about={"profile": "embedded"})
     recording = meshlab.load_incident(tmp_path)

@@ -20,8 +20,6 @@ from meshlab.live.target import Target
 from meshlab.model import InputError, MeshlabError
 from meshlab.model.spec import data_file
 
-pytestmark = pytest.mark.usefixtures("shared_simulations")
-
 EXAMPLE = data_file("examples/slow-disk")
 ROUTINE = '{"level":"info","ts":"2026-03-10T03:10:04.003Z","caller":"mvcc/index.go:214","msg":"compact tree index"}\n'
 
@@ -198,7 +196,7 @@ def test_file_names_are_escaped(tmp_path):
 
 @pytest.mark.long
 @pytest.mark.nightly
-def test_a_recording_is_explained_by_simulation_without_being_changed(tmp_path):
+def test_a_recording_is_explained_without_being_changed(tmp_path):
     folder = write_unfinished_recording(tmp_path / "night")
     before = stat_files(folder)
     incident = meshlab.load_incident(folder)

@@ -13,13 +13,11 @@ import pytest
 from command_line import CliResult
 
 from fakes.probe_samples import write_leader_failure
-from meshlab.commands.incidents.recording import CandidateProgress, RecordingProgress
+from meshlab.commands.incidents.recording import RecordingProgress
 from meshlab.commands.output import show_activity
 from meshlab.incident.record import SAMPLES_FILE
 from meshlab.model.spec import reference
 from support.clock import until
-
-pytestmark = pytest.mark.usefixtures("shared_simulations")
 
 REFERENCE = "data/reference.yaml"
 HOSTILE = "[/x] [bold]b[/bold] [link=http://evil]l[/link] \x1b[31mRED\x1b]0;own\x07"
@@ -182,15 +180,13 @@ def patch_terminal(monkeypatch: pytest.MonkeyPatch) -> FakeTerminal:
 
 def test_progress_line_fits_terminal_and_is_cleared(monkeypatch: pytest.MonkeyPatch) -> None:
     terminal = patch_terminal(monkeypatch)
-    with RecordingProgress() as watching, CandidateProgress("candidates") as counting:
+    with RecordingProgress() as watching:
         watching(3.2, float("inf"), "mesh of master-1, vault of master-1, etcd of master-1")
         watching(4.0, 90.0, "")
-        counting(17, 183, "master-2 lost")
     lines = terminal.text.split("\r")
     assert "\n" not in terminal.text
     assert lines[1].startswith("3 s, until Ctrl-C  no response: mesh") and lines[1].endswith("…\x1b[K")
     assert lines[2] == "4 s of 1 min 30 s\x1b[K"
-    assert lines[3] == "candidates 17 of 183: master-2 lost\x1b[K"
     assert lines[-1] == "\x1b[K"
     assert all(len(line.removesuffix("\x1b[K")) < 40 for line in lines)
 

@@ -33,10 +33,8 @@ def test_the_recommended_design_is_shown_and_then_emulated(
 
 
 def make_incident(component: str, *, known: bool) -> Any:
-    cause = SimpleNamespace(fault="fail", components=(component,), to_dict=dict)
-    explanation = SimpleNamespace(known=known, best=cause)
-    post_mortem = SimpleNamespace(explanation=explanation, to_dict=lambda: {"services": {}})
-    return SimpleNamespace(_post_mortem=post_mortem)
+    causes = pd.DataFrame({"cause": ["it is down"], "components": [component if known else ""]})
+    return SimpleNamespace(causes=lambda: causes, outages=lambda: SimpleNamespace(to_frame=pd.DataFrame))
 
 
 @pytest.mark.parametrize(

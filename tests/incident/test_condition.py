@@ -20,9 +20,6 @@ from meshlab.incident.advise.condition import (
     infer_condition_from_recording,
 )
 from meshlab.incident.collect.observe.samples import WatchSamples
-from meshlab.incident.rank.simulation.explain import explain
-from meshlab.incident.record import Incident
-from meshlab.incident.report.episode.recorded_actions import recommend_actions
 from meshlab.model import Topology
 from support.sample_incidents import build_incident_from_samples
 
@@ -54,11 +51,6 @@ def record_vault(pods: dict[str, ProbeResponse], silent: tuple[str, ...] = ()) -
     return merge_samples(*machines, *vault_runs, end=END)
 
 
-def list_urgent_actions(incident: Incident) -> list[str]:
-    explanation = explain(incident.topology, incident.timeline, among=())
-    return [action.text for action in recommend_actions(incident, explanation) if action.kind == "now"]
-
-
 def test_sealed_standby_is_reported(cluster: Topology) -> None:
     samples = record_vault(
         {
@@ -73,7 +65,6 @@ def test_sealed_standby_is_reported(cluster: Topology) -> None:
     (first,), (etcd, vault) = advise_on_condition(condition, cluster)
     assert "unseal master-2" in first["do"]
     assert (etcd.now.margin, vault.now.margin) == (1, 0)
-    assert list_urgent_actions(incident) == ["unseal Vault on master-2"]
 
 
 def test_leaderless_unsealed_pods_get_no_unseal_advice(cluster: Topology) -> None:
@@ -82,7 +73,6 @@ def test_leaderless_unsealed_pods_get_no_unseal_advice(cluster: Topology) -> Non
         record_vault({f"master-{n}": make_vault_response() for n in (1, 2, 3)}), cluster, "night"
     )
     assert infer_condition_from_recording(incident.timeline, cluster).down == ("vault",)
-    assert list_urgent_actions(incident) == []
 
 
 def test_fully_sealed_vault_is_not_listed_as_down(cluster: Topology) -> None:
@@ -103,7 +93,6 @@ def test_down_machine_gets_no_unseal_advice(cluster: Topology) -> None:
     incident = build_incident_from_samples(record_vault(pods, silent=("master-2",)), cluster, "night")
     condition = infer_condition_from_recording(incident.timeline, cluster)
     assert (condition.down, dict(condition.states)) == (("master-2",), {})
-    assert not any("unseal" in text for text in list_urgent_actions(incident))
 
 
 def test_only_down_machines_are_brought_back(cluster: Topology) -> None:

@@ -10,7 +10,6 @@ import pytest
 from fakes.probe_samples import write_leader_failure
 from meshlab.commands.incidents.screen import render_screen
 from meshlab.incident.pipeline import SUMMARY_FILE, analyse_files, load_summary, read_incident
-from meshlab.incident.post_mortem import post_mortem
 from meshlab.incident.record import SAMPLES_FILE, Incident, begin_recording
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.store.events import iter_events
@@ -69,13 +68,6 @@ def test_events_include_original_lines(input_dir: Path, tmp_path: Path) -> None:
     assert (raised["raw"], raised["line"], raised["component"]) == (LOG.rstrip(), 1, "cp-2")
     undated = [event for event in all_events if event["from"] is None]
     assert {event["file"] for event in undated} == {"status.txt", "members.txt"}
-
-
-def test_post_mortem_requires_a_recording(input_dir: Path, tmp_path: Path) -> None:
-    """Logs leave most states unknown, which the simulation would mistake for health."""
-    analyse_files([input_dir], tmp_path / "incident")
-    with pytest.raises(InputError, match=r"recording.*meshlab incident "):
-        post_mortem(tmp_path / "incident")
 
 
 def test_recording_is_not_overwritten(input_dir: Path, tmp_path: Path) -> None:

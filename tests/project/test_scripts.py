@@ -39,7 +39,6 @@ SMALL_RUN = {
     "nightly_slice": ("--all",),
     "notebook_words": (),
     "notebooks": ("check",),
-    "observer": (),
     "opsbench_accuracy": ("--help",),  # a real run needs the benchmark's repository
     "protoc": ("--help",),  # tests/live/talos/test_talos_proto.py runs --check
     "published": ("--count", "2"),

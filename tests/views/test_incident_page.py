@@ -17,8 +17,6 @@ from meshlab.views.incident_page import render_incident_page
 from meshlab.views.panels.incident import IncidentPanel
 from support import needs
 
-pytestmark = pytest.mark.usefixtures("shared_simulations")
-
 
 @pytest.fixture(scope="module")
 def panel() -> IncidentPanel:

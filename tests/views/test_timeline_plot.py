@@ -8,11 +8,10 @@ import matplotlib
 import pytest
 from matplotlib.colors import to_rgba
 
-from meshlab.model import Estimate, Event, Interval, IntervalBuilder, State, Timeline
+from meshlab.model import Event, Interval, IntervalBuilder, State, Timeline
 from meshlab.model.spec import reference
 from meshlab.model.timeline import NOT_CREATED_YET
 from meshlab.views.panels.components.timeline_image import TimelineImage
-from meshlab.views.plots.outages import plot_outages
 from meshlab.views.plots.time_axis import find_active_span
 from meshlab.views.plots.timeline import STATE_LETTERS, plot_timeline, select_default_lanes
 from meshlab.views.style import STATE_STYLES
@@ -111,16 +110,6 @@ def test_time_axis_unit_matches_duration(horizon, unit):
 def test_no_timelines_raises():
     with pytest.raises(ValueError, match="at least one"):
         plot_timeline()
-
-
-def test_outage_plot_includes_services_from_both_inputs():
-    figure = plot_outages({"etcd": Estimate(0.9, 1.4, 2.1)}, {"etcd": 1.5, "tron": 0.0})
-    ax = figure.axes[0]
-    assert [label.get_text() for label in ax.get_yticklabels()] == ["etcd", "tron"]
-    bar = ax.patches[0]
-    assert bar.get_x() == pytest.approx(0.9)
-    assert bar.get_width() == pytest.approx(1.2)
-    assert get_texts(figure) == ["1.5 s", "0 s"]
 
 
 def make_long_timeline(*changes: tuple[float, State], horizon: float = 1800.0) -> Timeline:

@@ -174,14 +174,11 @@ def _bring_up(live: Cluster, log: LogCallback, status: LogCallback | None) -> pd
 
 def _render_incident(incident: Incident) -> dict[str, bytes]:
     """Return the replay and the figures, by file name."""
-    from meshlab.views.plots.outages import plot_comparison
-
     with TemporaryDirectory(prefix="meshlab-") as scratch:
         replay = incident.export_replay(Path(scratch, "incident.html")).read_bytes()
     return {
         "incident.html": replay,
         "timeline.png": _render(incident.plot()),
-        "outages.png": _render(plot_comparison(incident._post_mortem.replay.outages)),
     }
 
 
@@ -204,22 +201,18 @@ def _is_verified(checks: pd.DataFrame) -> bool:
 
 
 def _is_diagnosed(incident: Incident, machine: str) -> bool:
-    explanation = incident._post_mortem.explanation
-    if not explanation.known or explanation.best.fault is None:
-        return False
-    return machine in explanation.best.components
+    return machine in incident.causes().iloc[0]["components"].split(", ")
 
 
 def _judge(checks: pd.DataFrame, incident: Incident, machine: str) -> dict[str, Any]:
     """Return the summary's verdict, with what it rests on."""
-    post_mortem = incident._post_mortem
     return {
         "holds": _is_verified(checks) and _is_diagnosed(incident, machine),
         "verified": _is_verified(checks),
         "not_run": list(checks.index[checks["status"] == "not run"]),
         "killed": machine,
-        "most_likely_cause": post_mortem.explanation.best.to_dict(),
-        "services": post_mortem.to_dict()["services"],
+        "most_likely_cause": incident.causes().iloc[0]["cause"],
+        "services": json.loads(incident.outages().to_frame().to_json(orient="index")),
     }
 
 

@@ -1,12 +1,10 @@
-"""Regression cases: incidents with a known cause, ranked again when the rules, model or parameters change."""
+"""Regression cases: incidents with a known cause, ranked again when the rules change."""
 
 from __future__ import annotations
 
 import json
-import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
-from itertools import permutations, product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -16,20 +14,16 @@ from meshlab.base.folders.generated import INDEX_FILE, digest_file, read_index
 from meshlab.base.folders.staging import WORK_PREFIX
 from meshlab.base.formats import check_document
 from meshlab.base.parsing import read_json
-from meshlab.incident.advise.recorded_causes import serialize_explanation
 from meshlab.incident.collect.files.store import SOURCES
 from meshlab.incident.edits.applying import remove_edits
 from meshlab.incident.edits.editing import EpisodeEditor
 from meshlab.incident.edits.model import NO_FAULT, Edits, KnownCause, parse_known_cause
 from meshlab.incident.edits.storage import EditsRead, load_edits, log_backups, stage_edits
 from meshlab.incident.pipeline import analyse_files, load_summary, read_incident
-from meshlab.incident.rank.combined import explain_incident
-from meshlab.incident.rank.fault_ids import find_candidates
 from meshlab.incident.rank.scenario import NoScenarioError, build_finding_scenario, get_first_finding
 from meshlab.incident.record import Incident
 from meshlab.incident.remasking import get_stored_options, mask_again
-from meshlab.model import InputError, Topology
-from meshlab.simulate.parameters import Parameters
+from meshlab.model import InputError
 from meshlab.simulate.scenario.dump import dump_scenario
 from meshlab.simulate.scenario.scenario import Scenario
 
@@ -42,8 +36,7 @@ FORMAT = "meshlab-case-1"
 class CaseResult:
     """The position of the known cause in a ranking.
 
-    `rank` starts at 1, and is None if no entry matches. An entry also matches if it is indistinguishable from
-    the known cause. `first` is the name of the top entry.
+    `rank` starts at 1, and is None if no entry matches. `first` is the name of the top entry.
     """
 
     rank: int | None
@@ -121,8 +114,7 @@ def _confirm_causes(incident: Incident, causes: Sequence[KnownCause]) -> Edits:
     assert incident.folder is not None
     summary = load_summary(incident.folder)
     assert summary is not None
-    ranked = [] if incident.samples else summary["ranking"]["causes"]
-    editor = EpisodeEditor(incident, summary, ranked, load_edits(incident.folder))
+    editor = EpisodeEditor(incident, summary, summary["ranking"]["causes"], load_edits(incident.folder))
     return editor.confirm(*(editor.describe_fault(cause, "--cause") for cause in causes))
 
 
@@ -160,62 +152,25 @@ def recheck(folder: Path, *, accept: bool = False) -> tuple[tuple[KnownCause, ..
             Path(scratch) / "incident",
             **get_stored_options(stored_incident),
         )
-        new_result = _evaluate_case(analysis.incident, causes, stored_incident.about.get("profile"))[0]
+        new_result = _evaluate_case(analysis.incident, causes)[0]
     if accept:
         _save_result(folder, load_case(folder)[0], new_result)  # The causes may have been edited meanwhile.
     return causes, saved_result, new_result
 
 
-def _evaluate_case(
-    incident: Incident, causes: Sequence[KnownCause], profile: str | None = None
-) -> tuple[CaseResult, Scenario | None]:
-    """Return the rank of the known causes, and their scenario if they can be simulated.
-
-    `profile` overrides the incident's own. ``"embedded"`` selects the timing parameters of the emulated cluster.
-    """
-    scenarios: dict[str, Scenario] = {}
-    if incident.recorded_timeline is None:
-        assert incident.folder is not None
-        ranking = remove_edits(load_summary(incident.folder) or {})["ranking"]
-    else:
-        embedded = (profile or incident.about.get("profile")) == "embedded"
-        explanation = explain_incident(incident, parameters=Parameters.embedded() if embedded else None)
-        ranking = serialize_explanation(explanation, incident.timeline, incident.topology)
-        scenarios = {
-            (cause.logged_cause or cause).name: cause.scenario for cause in reversed(explanation.causes)
-        }
-    entries = list_ranking_entries(ranking)
-    matching_positions = (
-        position
-        for position, entry in enumerate(entries)
-        if matches_known_causes(entry, causes, incident.topology)
-    )
-    index = next(matching_positions, None)
+def _evaluate_case(incident: Incident, causes: Sequence[KnownCause]) -> tuple[CaseResult, Scenario | None]:
+    """Return the rank of the known causes, and their scenario if they can be simulated."""
+    assert incident.folder is not None
+    entries = list_ranking_entries(remove_edits(load_summary(incident.folder) or {})["ranking"])
     top_entry = entries[0]["name"], entries[0]["probability"]
-    if index is None:
-        return CaseResult(None, 0.0, *top_entry), None
-    if incident.recorded_timeline is None:
-        return CaseResult(index + 1, entries[index]["probability"], *top_entry), _build_scenario_from_logs(
-            incident, entries[index]
-        )
-    scenario = scenarios.get(entries[index]["name"])
-    for candidate in (
-        find_candidates(causes[0].kind, causes[0].components, incident.topology)
-        if scenario and len(scenario.faults) == 1
-        else ()
-    ):
-        if (
-            scenario and candidate.name in entries[index]["alike"]
-        ):  # the entry is named after another candidate
-            (fault,) = scenario.faults
-            scenario = candidate.scenario(
-                fault.at, fault.lasts or math.inf, scenario.horizon, scenario.initial
-            )
-    return CaseResult(index + 1, entries[index]["probability"], *top_entry), scenario
+    for rank, entry in enumerate(entries, 1):
+        if all(_matches(entry, cause) for cause in causes):
+            return CaseResult(rank, entry["probability"], *top_entry), _build_scenario(incident, entry)
+    return CaseResult(None, 0.0, *top_entry), None
 
 
-def _build_scenario_from_logs(incident: Incident, entry: Mapping[str, Any]) -> Scenario | None:
-    """Return the scenario of a cause found in logs, or None if the logs and the spec do not determine one."""
+def _build_scenario(incident: Incident, entry: Mapping[str, Any]) -> Scenario | None:
+    """Return the scenario of a ranked cause, or None if the evidence and the spec do not determine one."""
     finding = get_first_finding(incident, entry) if "chain" in entry else None
     try:
         return build_finding_scenario(incident, finding).scenario if finding else None
@@ -238,23 +193,9 @@ def list_ranking_entries(ranking: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     return sorted(entries, key=lambda entry: -entry["probability"])
 
 
-def matches_known_causes(entry: Mapping[str, Any], causes: Sequence[KnownCause], topology: Topology) -> bool:
-    """Return whether a ranking entry names exactly these causes, or is indistinguishable from one that does."""
-    roots = [link for link in entry.get("chain", ()) if link["caused_by"] is None]
-    kinds = entry.get("kinds", [entry["kind"]])
-    components = set(entry["components"])
-    if len(roots) <= len(causes) and all(
-        cause.kind in kinds and components.issuperset(cause.components) for cause in causes
-    ):
-        return True
-    names = (
-        [candidate.name for candidate in find_candidates(cause.kind, cause.components, topology)]
-        for cause in causes
-    )
-    accepted_names = {
-        " and ".join(order) for combination in product(*names) for order in permutations(combination)
-    }
-    return not accepted_names.isdisjoint(entry.get("alike", ()))
+def _matches(entry: Mapping[str, Any], cause: KnownCause) -> bool:
+    is_same_fault = cause.kind in (entry["kind"], entry.get("fault"))
+    return is_same_fault and set(cause.components) <= set(entry["components"])
 
 
 def _format_case(causes: Sequence[KnownCause], result: CaseResult) -> str:

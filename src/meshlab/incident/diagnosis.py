@@ -24,6 +24,7 @@ from meshlab.incident.detect.interface import Evidence, IncidentFinding, seriali
 from meshlab.incident.detect.vault.pods import find_vault_pod
 from meshlab.incident.episodes.baseline import GAP_S, Baseline, Burst
 from meshlab.incident.episodes.grouping import NOTABLE, Episode, uncited
+from meshlab.incident.episodes.probed import add_probed_signals
 from meshlab.incident.episodes.progress import refute_by_progress
 from meshlab.incident.episodes.selection import MAX_ERRORS
 from meshlab.incident.episodes.signals import RETRY_S, Signal, midpoint, signals
@@ -33,10 +34,17 @@ from meshlab.incident.graph.interface import ObjectDiagnosis, RootCause
 from meshlab.incident.graph.subjects import Subjects
 from meshlab.incident.parse.shifts import describe_shift
 from meshlab.incident.rank.current import rank_current, select_in_focus, separate_current
-from meshlab.incident.rank.hypotheses import EpisodeRanking, Hypothesis, rank_episode, suspicion
-from meshlab.incident.rank.ranking import SURE, nothing_failed
+from meshlab.incident.rank.hypotheses import (
+    SURE,
+    EpisodeRanking,
+    Hypothesis,
+    estimate_no_fault,
+    rank_episode,
+    suspicion,
+)
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
+from meshlab.model import Timeline
 
 MAX_ERRORS_PER_LOG = 3
 """Errors of one log beyond this number are listed after those of all other logs."""
@@ -59,6 +67,8 @@ def diagnose(
     focus: Focus | None = None,
     alert: Alert | None = None,
     replicas: Sequence[ReplicaHistory] = (),
+    recording: Timeline | None = None,
+    probed: Sequence[IncidentFinding] = (),
 ) -> Json:
     """Run the episode, rank and advise stages. `episodes.selection.select` completes the result.
 
@@ -74,10 +84,15 @@ def diagnose(
         The objects that `failing` was limited to.
     alert
         A symptom that counts as real, even if every check passes.
+    recording, probed
+        The timeline of the probes, if there were any, and those of the `findings` that it shows.
     """
     bursts = uncited(findings, baseline, within)
     capture = subjects.capture
-    classified_signals = signals(findings, bursts, evidence, subjects, baseline, within[1])
+    logged = [finding for finding in findings if finding not in probed]
+    classified_signals = signals(logged, bursts, evidence, subjects, baseline, within[1])
+    if recording:
+        classified_signals = add_probed_signals(classified_signals, probed, recording)
     classified_signals = [refute_by_progress(signal, replicas) for signal in classified_signals]
     if focus:
         classified_signals = select_in_focus(classified_signals, failing, focus)
@@ -106,7 +121,7 @@ def diagnose(
     all_follow = bool(replicas) and all(replica.is_following for replica in replicas)
     checks_pass = capture.passing and not capture.scope.gaps
     has_errors = not checks_pass and any(burst.template.level != "warning" for burst in bursts)
-    no_fault_probability = nothing_failed(findings, complaints=has_errors, healthy=checks_pass)
+    no_fault_probability = estimate_no_fault(findings, has_errors=has_errors, is_healthy=checks_pass)
     if alerted_at is not None:
         no_fault_probability = 0.0
     # Errors logged shortly before the capture that are unusual, or recur more than once per `GAP_S` on average.
@@ -117,7 +132,9 @@ def diagnose(
         if burst.unusual or burst.count * GAP_S > burst.last - burst.start
     )
     document = {
-        "ongoing": _is_ongoing(all_episodes, bool(classified_signals) or all_follow, capture, within[1]),
+        "ongoing": _is_ongoing(
+            all_episodes, bool(classified_signals or recording) or all_follow, capture, within[1]
+        ),
         "replicas": [replica.to_dict() for replica in replicas],
         "capture": capture.to_dict(),
         "logs_from": format_rfc3339(min((span.first for span in baseline.spans.values()), default=math.nan)),
@@ -379,7 +396,7 @@ class _DiagnosisWriter:
                 build_check_command(root.finding, self._evidence, self._capture)
             ]
         return {
-            "decide_by": [{"between": list(map(_describe_cause, hypotheses[:2])), "command": command}]
+            "decide_by": [{"between": list(map(describe_cause, hypotheses[:2])), "command": command}]
             if command
             else [],
             "advice": [advice],
@@ -408,7 +425,7 @@ class _DiagnosisWriter:
             "kind": kind,
             "fault": lead.fault.id if lead.fault else kind,
             "role": lead.role,
-            "name": _describe_cause(cause),
+            "name": describe_cause(cause),
             "components": list(dict.fromkeys(filter(None, (*components, *pods)))),
             "probability": cause.probability,
             "confidence": cause.confidence,
@@ -435,7 +452,7 @@ class _DiagnosisWriter:
                 signal.finding.proof[0] for signal in cause.leaves if signal.finding and signal.finding.proof
             ),
             "alike": [
-                _describe_cause(other)
+                describe_cause(other)
                 for other in ranked
                 if other is not cause and abs(other.probability - cause.probability) < 0.1 * cause.probability
             ],
@@ -547,7 +564,8 @@ class _DiagnosisWriter:
         return error
 
 
-def _describe_cause(cause: Hypothesis) -> str:
+def describe_cause(cause: Hypothesis) -> str:
+    """Return the name under which a cause is shown."""
     root = cause.root
     if root and cause.lead.finding is root.finding:
         return root.name

@@ -347,7 +347,7 @@ def analyse_recording(
         # An empty log is not missing evidence, and the collectors have already reported their own failures.
         unread = (f"{file.name} {file.reason}" for file in ingested.not_read if file_sizes.get(file.name))
         missing = tuple(dict.fromkeys((*not_collected, *unread)))
-        metadata = mark_as_masked({**(about or {}), "read": file_sizes})
+        metadata = mark_as_masked({**(about or {}), "read": file_sizes, "ranked_by": "rules"})
         base_incident = Incident(
             name or folder.name, topology, _EMPTY_TIMELINE, notes=notes, not_collected=missing, about=metadata
         )
@@ -360,6 +360,8 @@ def analyse_recording(
 
 def read_incident(folder: Path, *, overwrite: bool = False) -> Incident:
     """Load an incident. A recording is analysed again if it was interrupted or its files have changed.
+
+    With `overwrite`, so is one that a release up to 0.7.0 analysed, whose episodes ignore what the probes showed.
 
     Raises
     ------
@@ -379,9 +381,10 @@ def read_incident(folder: Path, *, overwrite: bool = False) -> Incident:
             overwrite=overwrite,
         )
     incident = Incident.load(folder)
-    if not (folder / SAMPLES_FILE).is_file() or (
-        "names" in incident.about and incident.about.get("read") == read_file_sizes(folder)
-    ):
+    if not (folder / SAMPLES_FILE).is_file():
+        return incident
+    is_current = "names" in incident.about and incident.about.get("read") == read_file_sizes(folder)
+    if is_current and (incident.about.get("ranked_by") or not overwrite):
         return incident
     missing = [note for note in incident.not_collected if not note.startswith(f"{LOGS_FOLDER}/")]
     return analyse_recording(
@@ -459,6 +462,8 @@ def _analyse(
         focus,
         options.get("alert"),
         replicas,
+        recording,
+        recorded_findings,
     )
     diagnosis = add_changes(diagnosis, objects, all_evidence, ingested.sources, earlier, focus)
 

@@ -46,7 +46,8 @@ class Incident:
 
     `about` is metadata. Its keys include ``asked`` (the analysis options), ``gathered`` (true if there are only
     logs), ``watch`` (the samples file), ``read`` (file sizes at the last analysis of a recording),
-    ``masked_by`` (the release that masked the evidence) and ``profile`` (``"live"``, or ``"embedded"`` for the
+    ``ranked_by`` (set in recordings since 0.8.0), ``masked_by`` (the release that masked the evidence) and
+    ``profile`` (``"live"``, or ``"embedded"`` for the
     emulated cluster).
     """
 
@@ -153,7 +154,7 @@ class Incident:
 
 def has_spec(incident: Incident) -> bool:
     """Return whether the incident's topology came from a spec, instead of being derived from the evidence."""
-    return bool(incident.about.get("asked", {}).get("designed"))
+    return bool(incident.samples or incident.about.get("asked", {}).get("designed"))
 
 
 def has_topology(incident: Incident) -> bool:

@@ -6,15 +6,8 @@ import json
 import os
 from collections.abc import Sequence
 from pathlib import Path
-from statistics import fmean
 
 import pytest
-from diagnosis_scores import (
-    DiagnosisScore,
-    compute_calibration_error,
-    compute_reliability_bins,
-    compute_top_k_accuracy,
-)
 from nezha import LabelledFault, build_topology, load_faults, write_clock, write_incident
 
 from meshlab.incident.cases import list_ranking_entries
@@ -26,20 +19,15 @@ requires_nezha = pytest.mark.skipif(not NEZHA, reason=format_skip_reason("the da
 CATEGORIES = {"cpu_contention": "processor", "cpu_consumed": "processor", "network_delay": "network"}
 
 
-def score_fault(fault: LabelledFault, folder: Path) -> DiagnosisScore:
-    """Diagnose a fault and score the rank of the affected service."""
+def rank_service(fault: LabelledFault, folder: Path) -> int | None:
+    """Diagnose a fault, and return the rank of the affected service."""
     folder.mkdir()
     write_incident(fault, folder / "prometheus.json")
     report = analyse_files(
         [folder / "prometheus.json"], folder / "read", topology=build_topology(fault.day)
     ).summary
     entries = list_ranking_entries(report["ranking"])
-    rank = next((n for n, entry in enumerate(entries, 1) if entry["components"] == [fault.service]), None)
-    category = CATEGORIES.get(fault.kind, "code")
-    first = entries[0]
-    return DiagnosisScore(
-        fault.day.name, category, rank, rank == 1, first["probability"], first["name"], 1, 1, baseline=False
-    )
+    return next((n for n, entry in enumerate(entries, 1) if entry["components"] == [fault.service]), None)
 
 
 def measure_offset_hours(faults: Sequence[LabelledFault], folder: Path) -> tuple[float, float]:
@@ -62,7 +50,7 @@ def test_nezha_layout_and_clock_are_read(tmp_path: Path) -> None:
 
     (fault,) = load_faults(tmp_path)
 
-    assert score_fault(fault, tmp_path / "incident").rank == 1
+    assert rank_service(fault, tmp_path / "incident") == 1
     low, high = measure_offset_hours([fault], tmp_path)
     assert low <= 8.0 <= high < low + 0.01
 
@@ -71,20 +59,7 @@ def test_nezha_layout_and_clock_are_read(tmp_path: Path) -> None:
 @pytest.mark.timeout(1200)
 def test_cpu_and_network_faults_rank_first(tmp_path: Path) -> None:
     faults = list(load_faults(Path(str(NEZHA))))
-    scores = [score_fault(fault, tmp_path / str(number)) for number, fault in enumerate(faults)]
-    for day, category in sorted({(entry.name, entry.category) for entry in scores}):
-        subset = [entry for entry in scores if (entry.name, entry.category) == (day, category)]
-        first, three = (round(compute_top_k_accuracy(subset, limit) * len(subset)) for limit in (1, 3))
-        mean_probability = fmean(entry.probability for entry in subset)
-        print(f"| {day} | {category} | {len(subset)} | {first} | {three} | {mean_probability:.2f} |")
-    print(
-        "hours behind:",
-        measure_offset_hours([entry for entry in faults if entry.day.name == "2023-01-29"], tmp_path),
-    )
-    infrastructure_scores = [entry for entry in scores if entry.category != "code"]
-    print(
-        f"ECE {compute_calibration_error(scores):.3f}, "
-        f"without faults in code {compute_calibration_error(infrastructure_scores):.3f}"
-    )
-    print(compute_reliability_bins(scores))
-    assert compute_top_k_accuracy(infrastructure_scores, 1) > 0.8
+    faults = [fault for fault in faults if fault.kind in CATEGORIES]
+    ranks = [rank_service(fault, tmp_path / str(number)) for number, fault in enumerate(faults)]
+    print(f"{ranks.count(1)} of {len(ranks)} first")
+    assert ranks.count(1) > 0.8 * len(ranks)

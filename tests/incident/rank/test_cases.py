@@ -9,8 +9,8 @@ import pytest
 
 from fakes.probe_samples import write_leader_failure
 from meshlab.incident.cases import CASE_FILE, KnownCause, find_cases, parse_known_cause, recheck, save_case
+from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.pipeline import analyse_files, analyse_recording
-from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.model import InputError, Topology
 from meshlab.model.spec import data_file
 from meshlab.simulate.scenario.dump import dump_scenario
@@ -22,8 +22,9 @@ MACHINE_LOST = KnownCause("machine-lost", ("master-1",))
 def test_scenarios_round_trip(cluster: Topology) -> None:
     files = [path for path in data_file("published").glob("*.yaml") if path.name != "history.yaml"]
     scenarios = [load_scenario(path, cluster) for path in files]
+    examples = (", ".join(f"{{at: 12.5s, {step}}}" for step in fault.scenario) for fault in FAULTS.values())
     scenarios += [
-        candidate.scenario(12.5, 30.25, 90.0, {"etcd": "master-2"}) for candidate in candidates(cluster)
+        parse_scenario(f"horizon: 90s\nfaults: [{faults}]\n", cluster) for faults in sorted(set(examples))
     ]
     for scenario in scenarios:
         assert parse_scenario(dump_scenario(scenario), cluster) == scenario

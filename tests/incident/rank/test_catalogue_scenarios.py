@@ -5,8 +5,6 @@ from __future__ import annotations
 import pytest
 
 from meshlab.incident.catalogue.table import FAULTS
-from meshlab.incident.rank.fault_ids import classify_fault, get_fault_id
-from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.model import State, Topology
 from meshlab.simulate.run.run import simulate
 from meshlab.simulate.scenario.file import parse_scenario
@@ -37,16 +35,6 @@ def test_fault_ids_and_scenario_kinds_correspond(
     only_stated = MaintenanceKind | RequestFaultKind
     unplanned_kinds = {name for name, kind in KINDS.items() if not isinstance(kind, only_stated)}
     assert {fault.kind for group in faults.values() for fault in group} == unplanned_kinds
-    assert {
-        get_fault_id(candidate, cluster) for candidate in candidates(cluster) if candidate.fault
-    } <= SIMULATED.keys()
-    reported = {
-        classify_fault(candidate.fault, cluster) for candidate in candidates(cluster) if candidate.fault
-    }
-    reported |= {classify_fault(fault, cluster) for group in faults.values() for fault in group}
-    assert {fault_id: classify_fault(faults[fault_id][0], cluster) for fault_id in reported} == {
-        fault_id: fault_id for fault_id in reported
-    }
 
 
 def test_every_fault_of_the_logs_has_an_injection() -> None:

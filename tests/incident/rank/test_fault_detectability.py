@@ -1,4 +1,4 @@
-"""Every fault in the catalogue can be diagnosed, from a recording or from logs."""
+"""Every fault in the catalogue is diagnosed from some evidence, or can only be stated."""
 
 from __future__ import annotations
 
@@ -9,16 +9,33 @@ from detector_harness import build_evidence
 
 from meshlab.emulate.faults.log_templates import list_injectable_logs
 from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.detect.interface import get_fault_definition
 from meshlab.incident.detect.table import detect_findings
-from meshlab.incident.rank.fault_ids import get_fault_id
-from meshlab.incident.rank.ranking import rank
-from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.live import yaml_text
-from meshlab.model import Topology
 
 EXAMPLES = yaml_text.load(Path(__file__).with_name("named.yaml").read_text(encoding="utf-8"))
-FROM_PROBES = {"talos-away"}
-"""Diagnosed from probe responses, and tested in tests/incident/collect/observe."""
+FROM_PROBES = {"talos-away", "kubelet-away", "disk-lost", "learner-stuck", "removed-alive"}
+FROM_PROBES |= {"machine-lost", "machine-restarted"}
+    *("talos-away", "kubelet-away", "disk-lost", "learner-stuck", "removed-alive"),
+    *("machine-lost", "machine-restarted"),
+}
+"""Diagnosed from probe responses; see test_recordings.py and tests/incident/collect/observe."""
+FROM_DETECTORS = {
+    *(
+        "chain-stands",
+        "cut-apart",
+        "deleted",
+        "members-differ",
+        "mesh-down",
+        "mesh-pair-down",
+        "mtu",
+        "nospace",
+    ),
+    *("one-way-path", "provider-away", "sealed", "vaults-ended"),
+}
+"""Diagnosed from parsed records, and tested in tests/incident/detect."""
+ONLY_STATED = {"machine-hangs", "members-ended", "place-lost", "process-lost", "slow-path"}
+"""No evidence shows these. The operator can name them as the cause, and the emulator can inject them."""
 FROM_SERIES = {"resource-use-grows", "service-degrades", "progress-stops", "activity-changes"}
 """Diagnosed by comparison with the past, and tested in tests/incident/test_shifts.py."""
 FROM_STATES = {"chain-lags", "chain-no-peers", "chain-client-missing", "chain-down", "chain-halted"}
@@ -29,13 +46,13 @@ FROM_CAPTURE = {"replicas-unavailable", *(name for name, fault in FAULTS.items()
 """Diagnosed from the state at capture; see tests/incident/graph and tests/incident/test_state_at_capture.py."""
 
 
-def test_every_fault_is_detectable(cluster: Topology) -> None:
+def test_every_fault_is_detectable() -> None:
     """The logs that the emulator injects are tested in tests/emulate/faults."""
-    simulated = {get_fault_id(candidate, cluster) for candidate in candidates(cluster) if candidate.fault}
     without_signature = {name for name, fault in FAULTS.items() if not fault.signatures}
     assert (
         without_signature
-        - simulated
+        - ONLY_STATED
+        - FROM_DETECTORS
         - FROM_PROBES
         - FROM_CAPTURE
         - FROM_SERIES
@@ -48,6 +65,6 @@ def test_every_fault_is_detectable(cluster: Topology) -> None:
 
 
 @pytest.mark.parametrize("fault_id", EXAMPLES)
-def test_example_logs_rank_their_fault(fault_id: str) -> None:
+def test_example_logs_show_their_fault(fault_id: str) -> None:
     parsed = build_evidence(EXAMPLES[fault_id])
-    assert FAULTS[fault_id] in [cause.fault for cause in rank(detect_findings(parsed), parsed).causes]
+    assert FAULTS[fault_id] in map(get_fault_definition, detect_findings(parsed))

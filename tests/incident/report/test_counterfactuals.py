@@ -7,14 +7,12 @@ import pytest
 from meshlab.base.reporting.blocks import Statement
 from meshlab.capacity.explore.chains.steps import list_one_step_changes
 from meshlab.capacity.explore.dimensions import DIMENSIONS
-from meshlab.incident.rank.simulation.candidates import NOTHING, candidates
 from meshlab.incident.report.counterfactuals import evaluate
 from meshlab.incident.report.savings import build_section
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 
 def make_scenario(*faults, horizon_s=120.0):
-    """Return a scenario like those that `explain` produces."""
     return Scenario("found", horizon_s, faults, {"etcd": "master-1", "vault": "master-3"})
 
 
@@ -37,11 +35,10 @@ def test_only_second_chain_node_helps_after_worker_loss(cluster):
 
 
 def test_added_machines_do_not_bridge_a_partition(cluster):
-    (isolated,) = (
-        candidate for candidate in candidates(cluster) if candidate.name == "worker-1 disconnected"
-    )
+    others = tuple(machine.name for machine in cluster.machines if machine.name != "worker-1")
+    isolated = Fault.partition(("worker-1",), others, at=0.0)
     assert "five control-plane nodes" not in {
-        result.change for result in evaluate(cluster, make_scenario(isolated.fault), replicates=3)
+        result.change for result in evaluate(cluster, make_scenario(isolated), replicates=3)
     }
 
 
@@ -67,7 +64,6 @@ def test_earlier_alerts_reduce_downtime(cluster):
 
 
 def test_no_faults_yield_no_counterfactuals(cluster):
-    assert candidates(cluster)[0] is NOTHING
     assert evaluate(cluster, make_scenario()) == ()
     (block,) = build_section(()).blocks
     assert isinstance(block, Statement)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import re
 from dataclasses import replace
 from html.parser import HTMLParser
@@ -12,61 +11,53 @@ import pytest
 
 import meshlab
 from fakes.probe_samples import (
-    ProbeResponse,
-    merge_samples,
-    record_leader_failure,
-    sample_probe,
     write_leader_failure,
 )
 from meshlab.base.reporting.blocks import Section, Statement, Table
-from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.observe.margin import compute_quorum_margins
 from meshlab.incident.pipeline import analyse_recording
-from meshlab.incident.post_mortem import post_mortem
-from meshlab.incident.rank.fault_ids import classify_fault
-from meshlab.incident.rank.simulation.candidates import candidates
-from meshlab.incident.rank.simulation.replay import Outage
 from meshlab.incident.report.blocks import REPLAY, Page, make_anchor
 from meshlab.incident.report.counterfactuals import CHANGES, SPEC_CHANGES, Counterfactual
 from meshlab.incident.report.document import build_report
-from meshlab.incident.report.episode.probes import list_unhealthy_at_end
 from meshlab.incident.report.formatting import (
-    describe_outages,
     find_indirect_outages,
     format_uncertainty,
-    percent,
 )
 from meshlab.incident.report.logs import fold_bursts
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.report.savings import list_preventive_actions
 from meshlab.incident.report.timeline import build_timeline
 from meshlab.incident.store.rows import EvidenceRow
-from meshlab.model import Estimate, Interval, State, Timeline
-from meshlab.simulate.parameters import Parameters
+from meshlab.model import Interval, State, Timeline
 from support.log_reports import get_blocks
 from support.report_files import write_report
-from support.sample_incidents import build_incident_from_samples
-
-pytestmark = pytest.mark.usefixtures("shared_simulations")
 
 matplotlib.use("Agg")
 HOSTILE_NAME = 'night <script>alert("x")</script> | *bold* [link](http://evil)'
 
 
 @pytest.fixture(scope="module")
-def analysis(tmp_path_factory, cluster):
+def folder(tmp_path_factory, cluster):
     folder = write_leader_failure(tmp_path_factory.mktemp("incident"))
-    incident = replace(
-        analyse_recording(folder, cluster, HOSTILE_NAME),
-        notes="<b>paged</b>",
-        not_collected=("dmesg of master-1: silent",),
-    )
-    return post_mortem(incident, parameters=Parameters.embedded(), replicates=60)
+    missing = ("dmesg of master-1: silent",)
+    about = {"profile": "embedded"}
+    analyse_recording(folder, cluster, HOSTILE_NAME, notes="<b>paged</b>", not_collected=missing, about=about)
+    return folder
 
 
 @pytest.fixture(scope="module")
-def files(analysis, tmp_path_factory):
-    return write_report(analysis.report, tmp_path_factory.mktemp("out"))
+def recording(folder):
+    return meshlab.load_incident(folder)
+
+
+@pytest.fixture(scope="module")
+def report(recording):
+    return recording._build_report()
+
+
+@pytest.fixture(scope="module")
+def files(report, tmp_path_factory):
+    return write_report(report, tmp_path_factory.mktemp("out"))
 
 
 class PageInventory(HTMLParser):
@@ -112,14 +103,13 @@ def page(html):
     return inventory
 
 
-def test_recording_has_the_same_sections_with_and_without_a_statement(analysis):
-    recording = meshlab.load_incident(analysis.incident.folder)
+def test_recording_has_the_same_sections_with_and_without_a_statement(recording, report):
     stated = recording.with_period("2026-09-21 14:13:20", "2026-09-21 14:13:50").with_faults(
         [{"at": "14:13:29", "fail": "master-1"}]
     )
     proposed, confirmed = (
-        [section.anchor for section in report.sections if section.anchor and "more-" not in section.anchor]
-        for report in (analysis.report, stated._build_report())
+        [section.anchor for section in document.sections if section.anchor and "more-" not in section.anchor]
+        for document in (report, stated._build_report())
     )
     assert confirmed == [
         *(
@@ -135,17 +125,17 @@ def test_recording_has_the_same_sections_with_and_without_a_statement(analysis):
         ),
         *("replay", "downtime", "state-changes", "margin", "limits", "files", "explorer", "events"),
     ]
-    assert set(proposed) ^ set(confirmed) == {"causes", "ruled-out"}
-    assert get_blocks(analysis.report, "impact") == get_blocks(stated._build_report(), "impact")
+    assert proposed == confirmed
+    assert get_blocks(report, "impact") == get_blocks(stated._build_report(), "impact")
 
 
-def test_timeline_cites_cause_and_symptoms(analysis):
-    milestones = build_timeline(analysis.report.facts).entries
+def test_timeline_cites_cause_and_symptoms(report):
+    milestones = build_timeline(report.facts).entries
     (cause,) = (milestone for milestone in milestones if milestone.label == "Cause")
     assert "master-1" in cause.text
     assert {"Impact", "Recovery"} <= {milestone.label for milestone in milestones}
     assert all(milestone.evidence for milestone in milestones)
-    assert any(block.text.startswith("Near miss: etcd") for block in get_blocks(analysis.report, "lessons"))
+    assert any(block.text.startswith("Near miss: etcd") for block in get_blocks(report, "lessons"))
 
 
 def test_page_is_self_contained(page):
@@ -154,11 +144,11 @@ def test_page_is_self_contained(page):
     assert page.tags.count("script") == 2 and "link" not in page.tags  # the log data and its viewer
 
 
-def test_evidence_links_resolve(page, analysis):
+def test_evidence_links_resolve(page, report):
     assert {link.partition("#")[2] for link in page.links if "#" in link} <= page.ids
     cited = [link for link in page.links if "#e-" in link]
     assert len(cited) > 10
-    assert any('"outcome":"silent"' in text for text in analysis.report.quotes.values())
+    assert any('"outcome":"silent"' in text for text in report.quotes.values())
 
 
 def test_user_input_is_escaped(html, text):
@@ -192,10 +182,10 @@ def test_markdown_links_are_relative_to_report(files):
     assert links and all((files.markdown.parent / link).is_file() for link in links)
 
 
-def test_pages_have_the_cause_and_actions(analysis):
-    assert "master-1 lost" in get_blocks(analysis.report, "cause")[0].text
+def test_pages_have_the_cause_and_actions(report):
+    assert "master-1 is down" in get_blocks(report, "cause")[0].text
     assert any(
-        "bring back or replace master-1" in row[1] for row in get_blocks(analysis.report, "actions")[0].rows
+        "restore power or connectivity to master-1" in row[1] for row in get_blocks(report, "actions")[0].rows
     )
 
 
@@ -215,8 +205,8 @@ def test_similar_log_lines_are_collapsed():
     assert collapsed[0].evidence == ("logs/etcd-m.log:1", "logs/etcd-m.log:40")
 
 
-def test_state_changes_are_separate_from_log_lines(analysis):
-    by_id = {section.anchor: section for section in analysis.report.sections}
+def test_state_changes_are_separate_from_log_lines(report):
+    by_id = {section.anchor: section for section in report.sections}
     states = by_id["state-changes"].blocks[0]
     logs = by_id["events"]
     assert not any("became leader" in row[4] for row in states.rows)
@@ -226,38 +216,6 @@ def test_state_changes_are_separate_from_log_lines(analysis):
 def test_time_uncertainty_is_rounded():
     assert format_uncertainty(3.5e-05) == "±1 ms"
     assert format_uncertainty(0.24567) == "±250 ms"
-
-
-def test_probability_is_never_shown_as_100_percent(files):
-    assert percent(1.0) == percent(0.9951) == "more than 99 %"
-    assert "100" not in percent(0.996)
-    assert re.search(r"master-1 lost \(\d\d %\)", files.markdown.read_text().split("## Lessons")[0])
-
-
-@pytest.mark.long
-def test_first_symptom_is_explained_by_cause(cluster):
-    """An unrelated slow write 18 s before the failure must not be reported as its first symptom."""
-
-    def respond_to_write(t: float) -> ProbeResponse:
-        return ("answered", {"endpoint": "master-2"}, 0.7 if 2 <= t < 2.6 else 0.02)
-
-    recording = record_leader_failure(at=20.0, end=40.0)
-    others = [sample for sample in recording.items if sample.probe != "kubernetes-api"]
-    samples = merge_samples(
-        others, sample_probe("kubernetes-api", "kubernetes-api", 40.0, respond_to_write), end=40.0
-    )
-    result = post_mortem(
-        build_incident_from_samples(samples, cluster, "night"),
-        parameters=Parameters.embedded(),
-        replicates=40,
-    )
-    assert result.explanation.best.name == "master-1 lost"
-    assert result.explanation.first_deviation is not None
-    first = result.explanation.first_symptom
-    assert first is not None and first.start == pytest.approx(20.0, abs=1.0)
-    assert [interval.component for interval in result.explanation.unexplained] == ["kubernetes-api"]
-    cited = {block.evidence: block.text for block in get_blocks(result.report, "cause")}
-    assert "kubernetes-api" in cited[result.explanation.unexplained[0].evidence]
 
 
 def test_images_have_alt_text(page):
@@ -280,27 +238,18 @@ def test_markdown_rows_match_header_width(text):
                 k += 1
 
 
-def test_indistinguishable_causes_are_listed(analysis, files):
-    text = files.markdown.read_text()
-    assert analysis.explanation.best.name == "master-1 lost"
-    candidate_count = analysis.explanation.candidates - 1
-    assert re.search(
-        rf"\b{candidate_count}\b.*master-1 lost.*us-east-1a lost", text.partition("## Actions")[0], re.S
-    )
-
-
 def test_uncollected_evidence_is_listed(text):
     assert "Not collected: dmesg of master-1: silent" in text
 
 
-def test_counterfactuals_are_included(analysis):
+def test_counterfactuals_are_included(report):
     (other,) = (
         counterfactual
-        for counterfactual in analysis.report.facts.counterfactuals
+        for counterfactual in report.facts.counterfactuals
         if counterfactual.chance and counterfactual.service == "etcd"
     )
     assert other.was > other.would == 0
-    assert "master-1" in other.change and other.change in markdown(analysis.report)
+    assert "master-1" in other.change and other.change in markdown(report)
 
 
 def test_margin_measures_time_at_each_tolerance(cluster):
@@ -337,91 +286,35 @@ def test_output_files_share_a_folder(files):
     assert (files.html.stat().st_size) < 2_000_000
 
 
-def test_explanation_is_saved_in_incident_folder(analysis):
-    assert (analysis.incident.folder / "explanation.json").is_file()
-
-
-@pytest.mark.long
-def test_emulated_incident_uses_emulator_parameters(analysis, tmp_path):
-    folder = tmp_path / "kept"
-    replace(analysis.incident, about={"profile": "embedded"}, folder=None).save(folder)
-    reloaded = post_mortem(folder, replicates=60)
-    assert reloaded.replay.outages == analysis.replay.outages
-    assert reloaded.to_dict()["causes"][0]["name"] == "master-1 lost"
-
-
-def test_json_causes_use_catalogue_ids(analysis):
-    document = analysis.to_dict()
-    first = document["causes"][0]
-    assert (first["kind"], first["components"]) == ("machine-lost", ["master-1"])
-    assert first["chain"][0]["caused_by"] is None and len(first["chain"]) > 2
-    assert first["for"][0]["file"] == "samples.jsonl" and first["for"][0]["line"] > 0
-    probabilities = [
-        *(cause["probability"] for cause in document["causes"]),
-        document["none_of_these"],
-        document["nothing_failed"],
-    ]
-    assert math.isclose(sum(probabilities), 1.0)
-    assert document["advice"][0]["never"] == FAULTS["machine-lost"].advice.never != ""
-
-
-def test_every_candidate_is_in_catalogue(cluster):
-    kinds = {classify_fault(candidate.fault, cluster) for candidate in candidates(cluster) if candidate.fault}
-    assert kinds <= FAULTS.keys() and len(kinds) == 26
-
-
-def test_unobserved_service_is_not_called_available():
-    no_downtime = Estimate.from_samples([0.0, 0.0], method="by hand")
-    outages = [
-        Outage(name, no_downtime, 0.0, 0.0, 0.0, unseen, True)
-        for name, unseen in (("vault", 40.2), ("tron", 0.5))
-    ]
-    unobserved, available = describe_outages(outages)
-    assert (unobserved[1:], available[1:]) == ((("vault",), False), (("tron",), False))
-    assert "40 s" in unobserved.text
-
-
-def test_comparison_flag_is_independent_of_service_name():
-    outages = [
-        Outage("expected", Estimate.from_samples([9.0, 9.0], method="by hand"), 9.0, 9.0, 0.0, 0.0, True)
-    ]
-    assert [describe_outages(outages, is_predicted=predicted)[0].compared for predicted in (True, False)] == [
-        True,
-        False,
-    ]
-
-
-def test_summary_shows_error_budget_and_status(analysis):
-    texts = [block.text for block in (*analysis.report.facts.status, *get_blocks(analysis.report, "impact"))]
+def test_summary_shows_error_budget_and_status(report):
+    texts = [block.text for block in (*report.facts.status, *get_blocks(report, "impact"))]
     assert any(
         text.startswith("vault: unavailable") and "% of a month's error budget" in text for text in texts
     )
-    assert any("Ongoing" in text and "master-1 unreachable" in text for text in texts)
+    assert any("Ongoing" in text and "master-1 is unreachable" in text for text in texts)
 
 
-def test_summary_has_whole_seconds_and_no_nested_parentheses(analysis):
+def test_summary_has_whole_seconds_and_no_nested_parentheses(report):
     status = (Statement("Down for 73.2 s (on 2 node(s) (both cordoned))."),)
-    report = build_report(replace(analysis.report.facts, status=status))
+    report = build_report(replace(report.facts, status=status))
     assert Statement("Down for 73 s (on 2 nodes, both cordoned).") in get_blocks(report, "summary")
     assert not re.search(r"\d\.\d+ s\b|observer", str(get_blocks(report, "summary")))
 
 
-def test_cause_names_its_consequences(analysis):
-    (consequences,) = [
-        note for note in analysis.report.facts.cause_notes if note.text.startswith("It led to")
-    ]
+def test_cause_names_its_consequences(report):
+    (consequences,) = [note for note in report.facts.cause_notes if note.text.startswith("It led to")]
     assert "vault" in consequences.text
 
 
-def test_every_table_cites_evidence_or_simulation(analysis, text):
+def test_every_table_cites_evidence_or_simulation(report, text):
     # Two sections list the files themselves, and an unknown time has no evidence.
-    exempt = ("Clocks", "Files", "Detection, response and recovery")
-    sections = (section for section in analysis.report.sections if section.title not in exempt)
+    exempt = ("Clocks", "Files", "Detection, response and recovery", "Actions")
+    sections = (section for section in report.sections if section.title not in exempt)
     blocks = [block for section in sections for block in section.blocks]
     for table in (block for block in blocks if isinstance(block, Table) and block.rows):
         assert table.source or (table.evidence and all(table.evidence)), table.caption
-    assert set(analysis.report.list_citations()) <= analysis.report.quotes.keys()
-    assert "60 replicates, seed 0" in analysis.report.quotes[REPLAY]
+    assert set(report.list_citations()) <= report.quotes.keys()
+    assert "100 replicates, seed 0" in report.quotes[REPLAY]
     assert f"](report-appendix.md#{make_anchor(REPLAY)})" in text and f'id="{make_anchor(REPLAY)}"' in text
 
 
@@ -442,17 +335,7 @@ def test_pod_path_failure_requires_responsive_machine(cluster):
     assert find_indirect_outages(timeline, cluster) == ["solana"]
 
 
-@pytest.mark.parametrize(
-    ("part", "state", "over"),
-    [("large packets to worker-1", State.DOWN, False), ("boot of worker-1", State.BOOTING, True)],
-)
-def test_unhealthy_subcomponent_keeps_incident_ongoing(part: str, state: State, over: bool) -> None:
-    healthy = (Interval("worker-1", State.UP, 0.0, 60.0),)
-    timeline = Timeline("observed", 60.0, healthy, parts=(Interval(part, state, 20.0, 60.0),))
-    assert (not list_unhealthy_at_end(timeline)) is over
-
-
-def test_delayed_writes_are_compared_with_the_predicted_outage(analysis):
-    comparison = analysis.simulation.comparison
+def test_delayed_writes_are_compared_with_the_predicted_outage(report):
+    comparison = report.facts.comparison
     (symptom,) = (symptom for symptom in comparison.symptoms if symptom.component == "kubernetes-api")
     assert symptom.verdict == "explained" and comparison.impact["kubernetes-api"].verdict == "degraded"

@@ -15,16 +15,13 @@ import meshlab
 from fakes.probe_samples import write_leader_failure
 from fakes.sample_evidence import write_evidence
 from meshlab.incident.pipeline import analyse_files, analyse_recording
-from meshlab.incident.post_mortem import post_mortem
 from meshlab.model import Topology
-from meshlab.simulate.parameters import Parameters
 from support import needs
 from support.busy_incident import write_busy_incident
 from support.clock import WAIT_TIMEOUT_S
-from support.report_files import write_report
 
 matplotlib.use("Agg")
-pytestmark = [pytest.mark.browser, pytest.mark.long, pytest.mark.usefixtures("shared_simulations")]
+pytestmark = [pytest.mark.browser, pytest.mark.long]
 
 PAPER_WIDTHS_PX = {"A4": 687, "Letter": 710}
 """Pixels between the margins."""
@@ -60,9 +57,8 @@ def report(
 ) -> Path:
     directory = tmp_path_factory.mktemp("paper")
     if request.param == "watched":
-        incident = analyse_recording(write_leader_failure(directory), cluster, "night")
-        result = post_mortem(incident, parameters=Parameters.embedded(), replicates=20)
-        return write_report(result.report, tmp_path_factory.mktemp("out")).html
+        analyse_recording(write_leader_failure(directory), cluster, "night", about={"profile": "embedded"})
+        return meshlab.load_incident(directory).report(tmp_path_factory.mktemp("out") / "report.html")
     analyse_files([write_evidence(directory / "saved")], directory / "incident")
     return meshlab.load_incident(directory / "incident").report(directory / "report.html")
 

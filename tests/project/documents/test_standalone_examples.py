@@ -66,7 +66,7 @@ def test_demo():
     summary = json.loads(Path("out/summary.json").read_text())
     assert summary["holds"] and summary["killed"] in summary["most_likely_cause"]["components"]
     assert {"verified", "not_run", "findings", "services", "seconds"} <= summary.keys()
-    assert all(Path(file).stat().st_size for file in [*summary["files"], "out/report.md", "out/outages.png"])
+    assert all(Path(file).stat().st_size for file in [*summary["files"], "out/report.md"])
 
 
 def test_simulation_on_dask():

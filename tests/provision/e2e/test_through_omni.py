@@ -13,10 +13,9 @@ from pathlib import Path
 
 import pytest
 
+import meshlab
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import SupervisorClient
-from meshlab.incident.advise.recorded_causes import serialize_explanation
-from meshlab.incident.rank.combined import explain_incident
 from meshlab.incident.watch import watch
 from meshlab.live.omni import resources as types
 from meshlab.live.target import Target
@@ -34,10 +33,10 @@ from meshlab.provision.systems.omni.calls import has_address
 from meshlab.provision.systems.omni.joining import _token_name
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault.operations import fetch_health
-from meshlab.simulate.parameters import Parameters
 from support import needs
 from support.clock import until
 from support.e2e_cluster import kill_runner_at, load_isolated_reference, start
+from support.sample_incidents import get_first_cause
 from support.vault_servers import IMAGES
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
@@ -90,13 +89,7 @@ def test_broken_omni_link_is_not_diagnosed_as_node_loss(
         120.0,
         pause_s=1.0,
     )
-    diagnosis = serialize_explanation(
-        explain_incident(incident, parameters=Parameters.embedded()), incident.timeline, topology
-    )
-    assert (diagnosis["causes"][0]["kind"], diagnosis["causes"][0]["components"]) == (
-        "omni-link",
-        ["worker-1"],
-    )
+    assert get_first_cause(meshlab.load_incident(incident.folder)) == ("omni-link", ["worker-1"])
 
 
 def test_change_in_omni_is_drift(topology: Topology, omni_target: Target) -> None:

@@ -1,8 +1,8 @@
 """The state behind an `Incident`: its evidence, its edits, and the simulations that are run on first use.
 
-The evidence is saved logs, or a "recording" that also has health probes. Logs are ranked by rules, and a recording by
-simulating each candidate fault (`_post_mortem`). A "statement" is the operator's own account of the period and the
-faults, and replaces either ranking. `Corrections` provides the methods that return edited copies.
+The evidence is saved logs, or a "recording" that also has health probes. Rules rank its causes. A "statement" is the
+operator's own account of the period and the faults, and replaces that ranking.
+`Corrections` provides the methods that return edited copies.
 """
 
 from __future__ import annotations
@@ -33,8 +33,6 @@ from meshlab.incident.report.from_logs.summary import (
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
-    from meshlab.incident.post_mortem import PostMortem
-    from meshlab.incident.rank.simulation.explain import Explanation
     from meshlab.incident.report.counterfactuals import Counterfactual
     from meshlab.incident.report.document import Report
     from meshlab.incident.report.episode.replay import CauseSimulation, NotSimulated
@@ -69,42 +67,9 @@ class AnalysedIncident(Corrections, Result):
     def _is_stated(self) -> bool:
         return "statement" in selected(self._summary)
 
-    @property
-    def _is_ranked_by_simulation(self) -> bool:
-        """Whether it is a recording without a statement. Its first cause then stands in for one."""
-        return self.recorded and not self._is_stated
-
     @cached_property
     def _log_table(self) -> LogTable:
         return LogTable(self._folder, self._summary)
-
-    @cached_property
-    def _post_mortem(self) -> PostMortem:
-        from meshlab.incident.post_mortem import post_mortem
-
-        with NotebookProgressBar("Simulating candidate faults") as bar:
-            return post_mortem(
-                self._stored_incident,
-                seed=self._seed,
-                progress=bar.update,
-                edits=self._edits,
-                automatic=self._find_explanation(),
-            )
-
-    @property
-    def _report_summary(self) -> Mapping[str, Any]:
-        """The diagnosis that the impact, the replay and the report describe."""
-        return self._post_mortem.summary if self._is_ranked_by_simulation else self._summary
-
-    @property
-    def _explanation(self) -> Explanation | None:
-        return self._post_mortem.explanation if self._is_ranked_by_simulation else None
-
-    def _find_explanation(self) -> Explanation | None:
-        """Return the ranking of the recording if this incident, or one that it was copied from, has computed it."""
-        if "_post_mortem" in vars(self):  # where `cached_property` keeps it
-            return self._post_mortem.automatic
-        return self._parent._find_explanation() if self._parent else None
 
     @property
     def _editor(self) -> EpisodeEditor:
@@ -153,11 +118,6 @@ class AnalysedIncident(Corrections, Result):
         from meshlab.incident.rank.stated import state_fault
         from meshlab.incident.report.episode.replay import build_setup
 
-        if self._is_ranked_by_simulation:
-            explanation = self._post_mortem.explanation
-            epoch = self._stored_incident.timeline.epoch or 0.0
-            faults = explanation.best.scenario.faults
-            return [state_fault(fault, epoch) for fault in faults] if explanation.known else []
         topology = self._stored_incident.topology
         period = assess_impact(self._stored_incident, self._summary).period
         if period and (uplinks := list(propose_uplink_faults(self._summary, topology, period))):
@@ -185,8 +145,6 @@ class AnalysedIncident(Corrections, Result):
     def _simulation(self) -> CauseSimulation | NotSimulated:
         from meshlab.incident.report.episode.replay import simulate_cause
 
-        if self._is_ranked_by_simulation:
-            return self._post_mortem.simulation
         summary = self._summary
         if summary["episode"] not in self._simulations:
             with NotebookProgressBar("Replaying the incident"):
@@ -198,7 +156,7 @@ class AnalysedIncident(Corrections, Result):
     @property
     def _ranking(self) -> Mapping[str, Any]:
         """The ranked causes as JSON. ``"quiet"`` means that no fault was seen; a cause's ``"for"`` is its evidence."""
-        return self._post_mortem.ranking if self._is_ranked_by_simulation else dict(self._summary["ranking"])
+        return dict(self._summary["ranking"])
 
     @property
     def _anything_parsed(self) -> bool:
@@ -217,9 +175,7 @@ class AnalysedIncident(Corrections, Result):
         simulation = self._simulation
         if designs and isinstance(simulation, CauseSimulation):
             simulation = simulation.with_counterfactuals(designs)
-        return build_report(
-            collect_facts(self._stored_incident, self._report_summary, simulation, self._explanation)
-        )
+        return build_report(collect_facts(self._stored_incident, self._summary, simulation))
 
     def _build_timeline(self) -> IncidentTimeline:
         from meshlab.incident.report.episode.facts import collect_facts
@@ -227,5 +183,5 @@ class AnalysedIncident(Corrections, Result):
         from meshlab.incident.report.timeline import build_timeline
 
         unsimulated = NotSimulated("the timeline does not need it")
-        facts = collect_facts(self._stored_incident, self._report_summary, unsimulated, self._explanation)
+        facts = collect_facts(self._stored_incident, self._summary, unsimulated)
         return build_timeline(facts)

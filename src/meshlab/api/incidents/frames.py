@@ -179,10 +179,8 @@ def sort_causes(ranking: Mapping[str, Any]) -> list[Mapping[str, Any]]:
         },
         {**empty_fields, "name": "no fault", "kind": NO_FAULT, "probability": ranking["nothing_failed"]},
     ]
-    if any(cause.get("confidence") for cause in ranking["causes"]):
-        # Keep the ranks of the screen and the report.
-        return [*ranking["causes"], *fallback_causes]
-    return sorted([*ranking["causes"], *fallback_causes], key=lambda cause: -cause["probability"])
+    by_probability = sorted(fallback_causes, key=lambda cause: -cause["probability"])
+    return [*ranking["causes"], *(fallback_causes if ranking["causes"] else by_probability)]
 
 
 def tabulate_causes(ranking: Mapping[str, Any]) -> pd.DataFrame:

@@ -28,10 +28,8 @@ from meshlab.base.folders import write_document
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.rank.scenario import NO_DESIGN, has_topology
 from meshlab.incident.record import get_requested_period
-from meshlab.incident.report.formatting import percent
 from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.summary import (
-    MIN_PROBABILITY,
     list_confirmed,
     numbered,
     numbers,
@@ -59,9 +57,8 @@ if TYPE_CHECKING:
 class Incident(AnalysedIncident):
     """The logs, findings and ranked causes of one incident. Create it with `load_incident`.
 
-    Saved logs are split into episodes. Causes, outages, actions, the plot and the report describe the selected one;
-    see `select`. A recording also holds health probe results, so its causes are ranked by simulating every candidate
-    fault, once, when they are first needed. `with_cause` and `without_cause` correct the ranking.
+    The evidence is split into episodes. Causes, outages, actions, the plot and the report describe the selected one;
+    see `select`. `with_cause` and `without_cause` correct the ranking.
     """
 
     _displayed_frame_method = "leading_causes"
@@ -74,9 +71,7 @@ class Incident(AnalysedIncident):
     @property
     def topology(self) -> Topology | None:
         """The given or derived cluster; None if the nodes are unknown. `meshlab.load` makes it a `Cluster`."""
-        return (
-            self._stored_incident.topology if self.recorded or has_topology(self._stored_incident) else None
-        )
+        return self._stored_incident.topology if has_topology(self._stored_incident) else None
 
     @property
     def scenario(self) -> Scenario | None:
@@ -96,27 +91,15 @@ class Incident(AnalysedIncident):
             return "No evidence and no cause: state the incident with with_period() and with_faults()"
         if not self._anything_parsed:
             return "No diagnosis: no line is in a recognised log format"
-        if not self._is_ranked_by_simulation:
-            return str(self._summary["headline"])
-        if self._ranking["quiet"]:
-            return "No fault observed in the recording"
-        top_cause = self.causes().iloc[0]
-        conclusion_by_kind = {
-            frames.UNKNOWN_CAUSE: "Cause not identified",
-            frames.NO_FAULT: "Most likely nothing failed",
-        }
-        conclusion = conclusion_by_kind.get(top_cause["kind"], f"Most likely cause: {top_cause['cause']}")
-        tie_note = f"; tied with: {top_cause['tied_with']}" if top_cause["tied_with"] else ""
-        return f"{conclusion} ({percent(top_cause['probability'])}){tie_note}"
+        return str(self._summary["headline"])
 
     @property
     def notes(self) -> Sequence[str]:
         """The coverage of the evidence, and the limits of the conclusion."""
-        recording = self._post_mortem if self._is_ranked_by_simulation else None
         summary = self._summary
         return (
             describe_coverage(summary),
-            *describe_caveats(self._stored_incident, summary, recording, parsed=self._anything_parsed),
+            *describe_caveats(self._stored_incident, summary, parsed=self._anything_parsed),
             *summary.get("history_notes", ()),
         )
 
@@ -165,7 +148,7 @@ class Incident(AnalysedIncident):
         Raises
         ------
         MeshlabError
-            There is no such episode, both arguments are given, or the incident is a recording.
+            There is no such episode, or both arguments are given.
 
         Examples
         --------
@@ -173,7 +156,6 @@ class Incident(AnalysedIncident):
         >>> load_incident("slow-disk").select(at="2026-03-10 03:15").causes().loc[1, "kind"]
         'slow-disk'
         """
-        self._require_logs()
         episode_count = len(self._summary["episodes"])
         if episode is not None and (at is not None or not episode_count):
             raise InputError.single(
@@ -274,7 +256,7 @@ class Incident(AnalysedIncident):
         pandas.DataFrame
             Indexed by rank from 1: ``cause``, ``probability``, ``kind``, ``components``, ``time``, ``evidence``
             (``file:line``) and ``tied_with``. The rows of kind ``unknown`` and ``no-fault`` complete the
-            probabilities to 1. These are relative weights, not measured accuracy. Causes in saved logs also have
+            probabilities to 1. These are relative weights, not measured accuracy. The others also have
             ``role``, ``confidence``, ``confidence_evidence``, ``quote`` (the decisive line), ``resolved`` and
             ``object`` (the lowest failing object). The operator's cause has the confidence ``confirmed``.
         """
@@ -302,20 +284,14 @@ class Incident(AnalysedIncident):
         total, or only logs and alerts show an outage, the number assumes the spec's rate. Heights leave it unknown,
         and so does a degraded state without an outage.
 
-        A recording adds the range ``observed_min_s`` to ``observed_max_s``, and ``as_predicted``: whether that
-        overlaps the predicted range. Other evidence adds ``observed_at_least_s``, described in ``logged``: a proven
-        outage, or a period in which clients kept failing. ``predicted_p05_s``, ``predicted_p50_s`` and
-        ``predicted_p95_s`` need a cluster and a cause that can be simulated.
+        ``observed_at_least_s``, described in ``logged``, is a proven outage or a period in which clients kept failing.
+        ``predicted_p05_s``, ``predicted_p50_s`` and ``predicted_p95_s`` need a cluster, and a cause to simulate.
         """
-        from meshlab.api.incidents.outages import tabulate_outages, tabulate_recorded_outages
+        from meshlab.api.incidents.outages import tabulate_outages
         from meshlab.incident.impact.assessment import assess_impact
 
         impact = assess_impact(self._stored_incident, self._summary)
         topology = self._stored_incident.topology
-        if self._is_ranked_by_simulation:
-            result = self._post_mortem
-            notes = [f"Predicted for: {result.explanation.best.name}.", result.simulation.check.describe()]
-            return tabulate_recorded_outages(result.replay.outages, impact, topology, notes)
         is_resolved = bool(selected(self._summary).get("resolved"))
         return tabulate_outages(
             impact, self._simulation.predicted_s, is_resolved, topology, self._simulation.notes
@@ -356,8 +332,6 @@ class Incident(AnalysedIncident):
         from meshlab.simulate.scenario.scenario import Scenario
 
         if isinstance(simulation := self._simulation, NotSimulated):
-            if self._is_ranked_by_simulation:
-                return self.with_faults([]).replay()
             if not self._is_stated or self.topology is None:
                 raise MeshlabError(
                     f"cannot replay this incident: {simulation.why}; state it with with_faults()"
@@ -399,7 +373,7 @@ class Incident(AnalysedIncident):
         if designs is not None:
             return compare_designs(
                 self._stored_incident,
-                self._report_summary,
+                self._summary,
                 replayed.setup if replayed else None,
                 designs,
                 seed=self._seed,
@@ -418,10 +392,8 @@ class Incident(AnalysedIncident):
         from meshlab.incident.report.episode.facts import list_actions
 
         title = "Recommended actions"
-        actions = list_actions(
-            self._stored_incident, self._report_summary, self._simulation, self._explanation
-        )
-        if actions and self._ranking["causes"] and not self._is_ranked_by_simulation:
+        actions = list_actions(self._stored_incident, self._summary, self._simulation)
+        if actions and self._ranking["causes"]:
             top_cause = self._ranking["causes"][0]
             condition = "For the confirmed cause" if list_confirmed(self._ranking) else "If this is confirmed"
             title = f"{'If this recurs' if top_cause.get('resolved') else condition}: {top_cause['name']}"
@@ -438,7 +410,7 @@ class Incident(AnalysedIncident):
         from meshlab.incident.report.lines import lines
         from meshlab.views.plots.findings import plot_findings
 
-        if self._is_ranked_by_simulation:
+        if self.recorded:
             return finish_plot(self._build_replay_panel().lanes(ax), ax)
         findings = numbered(self._summary)
         finding_numbers = numbers(self._summary)
@@ -475,7 +447,6 @@ class Incident(AnalysedIncident):
             raise UnknownComponent(str(view), ("logs", "episodes", "replay"), "view")
         require_widgets()
         if view == "episodes":
-            self._require_logs()
             return EpisodePanel(self._summary, lambda summary: setattr(self, "_summary", summary))
         if view == "replay" or (view is None and self.recorded):
             return self._build_replay_panel()
@@ -539,12 +510,6 @@ class Incident(AnalysedIncident):
             caption = " ".join([f"{self.title.removesuffix('.')}.", *self._simulation.notes])
             return write_output_file(file, render_incident_page(panel, "What happened?", caption))
 
-    def _require_logs(self) -> None:
-        if self.recorded:
-            raise MeshlabError(
-                "a recording is analysed as a whole; episodes can be selected only in saved logs"
-            )
-
     def _get_evidence(self, rank: int) -> CauseEvidence:
         causes = frames.sort_causes(self._ranking)
         if rank not in range(1, len(causes) + 1):
@@ -579,22 +544,13 @@ class Incident(AnalysedIncident):
         from meshlab.views.diagnosis import render_diagnosis
 
         source = f"<p>{render_message(self._source_note)}</p>" if self._source_note else ""
-        if self._is_ranked_by_simulation or not self._anything_parsed:
+        if not self._anything_parsed:
             return source + super()._repr_html_()
         return source + render_diagnosis(self._summary) + self._render_notes()
 
     def leading_causes(self) -> pd.DataFrame:
-        """Return the displayed rows of `causes`: at most five, without the unlikely ones."""
-        causes = self.causes()
-        if not self._is_ranked_by_simulation:
-            return causes.head(min(5, len(self._ranking["causes"])))
-        return causes[causes["probability"] >= MIN_PROBABILITY].head(0 if self._ranking["quiet"] else 5)
+        """Return the displayed rows of `causes`: at most five."""
+        return self.causes().head(min(5, len(self._ranking["causes"])))
 
     def _display_frame(self) -> pd.DataFrame:
-        likely_causes = self.leading_causes()
-        if not self._is_ranked_by_simulation:
-            return likely_causes[["cause", "role", "confidence", "evidence"]]
-        first_lines = [evidence.split(", ")[0] for evidence in likely_causes["evidence"]]
-        return likely_causes[["cause"]].assign(
-            probability=likely_causes["probability"].map(percent), evidence=first_lines
-        )
+        return self.leading_causes()[["cause", "role", "confidence", "evidence"]]

@@ -7,14 +7,12 @@ a ``quiet`` ranking means that no fault was seen.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from meshlab.api.result import as_warnings, format_name_list
 from meshlab.base.messages.warning_note import WarningNote
 from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.rank.scenario import has_spec, has_topology
 from meshlab.incident.record import Incident
-from meshlab.incident.report.formatting import ALL_SILENT, describe_unprobed_time
 from meshlab.incident.report.from_logs.summary import (
     Summary,
     clock_lines,
@@ -25,8 +23,7 @@ from meshlab.incident.report.from_logs.summary import (
 from meshlab.incident.store.ingest import list_fruitless_files
 from meshlab.incident.store.topology import collect_assumptions
 
-if TYPE_CHECKING:
-    from meshlab.incident.post_mortem import PostMortem
+_FORMATS_WITHOUT_MACHINES = {"csv", "prometheus", "notes"}
 
 
 def describe_coverage(summary: Summary) -> str:
@@ -39,37 +36,30 @@ def describe_coverage(summary: Summary) -> str:
     return text + (" .logs(parsed=False) lists the rest." if unparsed_count else "")
 
 
-def describe_caveats(
-    stored: Incident, summary: Summary, recording: PostMortem | None, *, parsed: bool
-) -> Iterator[str]:
-    """Yield the limits of a diagnosis. `parsed` is whether any line was recognised.
-
-    `recording` is the analysis of an incident with health probes; None for saved logs.
-    """
-    from meshlab.incident.collect.observe.timeline_builder import get_overload_notes
+def describe_caveats(stored: Incident, summary: Summary, *, parsed: bool) -> Iterator[str]:
+    """Yield the limits of a diagnosis. `parsed` is whether any line was recognised."""
+    from meshlab.incident.report.episode.probes import list_observer_caveats
 
     if not summary["files"]:
         return
     yield from as_warnings(list_zone_warnings(summary, "timezone="))
     machines = {machine.name for machine in stored.topology.machines}
     logged_count = len(machines.intersection(summary["components"]))
-    if has_spec(stored) and 2 * logged_count < len(machines):
+    has_logs = not stored.samples and any(
+        not set(file["formats"]) <= _FORMATS_WITHOUT_MACHINES for file in summary["files"]
+    )
+    if has_logs and has_spec(stored) and 2 * logged_count < len(machines):
         note = f"These logs cover {logged_count} of the {len(machines)} machines of cluster {stored.topology.name!r}."
         unknown_names = set(summary["components"]) - {component.name for component in stored.topology}
         if len(unknown_names) >= logged_count:
             note = WarningNote(f"{note} Check that it is the right cluster, or map the names with aliases=.")
         yield note
-    elif summary["silent"]:
+    elif has_logs and summary["silent"]:
         yield f"No timestamped log records for {format_name_list(summary['silent'])}."
-    if recording:
-        explanation = recording.explanation
-        all_silent = ALL_SILENT if explanation.all_silent else ""
-        limits = (all_silent, describe_unprobed_time(explanation), stored.notes)
-        yield from as_warnings(filter(None, limits))
-        yield from as_warnings(get_overload_notes(stored.timeline))
-        if (check := recording.simulation.check).reproduces is False:
-            yield WarningNote(check.describe())
-    elif list_confirmed(summary["ranking"]):
+    if recording := stored.recorded_timeline:
+        caveats = (caveat.text for caveat in list_observer_caveats(stored.topology, recording))
+        yield from as_warnings(filter(None, (*caveats, stored.notes)))
+    if list_confirmed(summary["ranking"]):
         yield "The operator confirmed this cause. .without_edits() returns the automatic ranking."
     elif not summary["ranking"]["quiet"]:
         yield "The ranking comes from rules and can be wrong. Read the evidence, .logs(cause=1), before you act."

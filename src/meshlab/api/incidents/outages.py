@@ -20,7 +20,6 @@ from meshlab.incident.store.events import format_rfc3339
 if TYPE_CHECKING:
     import pandas as pd
 
-    from meshlab.incident.rank.simulation.replay import Outage
     from meshlab.model import Topology
 
 _PREDICTION_COLUMNS = dict.fromkeys(("predicted_p05_s", "predicted_p50_s", "predicted_p95_s"), FLOAT_DTYPE)
@@ -53,19 +52,11 @@ class Outages(Table):
     def _display_frame(self) -> pd.DataFrame:
         frame = self.to_frame().loc[self._order]
         frame["error budget (%)"] = 100 * frame["error_budget_fraction"]
-        if "logged" in frame:
-            columns = ["logged", "predicted_p50_s", "error budget (%)"]
-        else:
-            columns = ["verdict", "observed_s", "predicted_p50_s", "as_predicted", "failed_requests"]
+        columns = ["logged", "predicted_p50_s", "error budget (%)"]
         return frame[[name for name in columns if frame[name].notna().any()]]
 
     def _fold_rows(self, frame: pd.DataFrame) -> Sequence[str]:
-        """A service that contradicts the prediction is shown, even if it served."""
-        nouns = []
-        for _, row in self._frame.loc[frame.index].iterrows():
-            is_surprising = row.get("as_predicted") is False
-            nouns.append(SHOWN if is_surprising else _QUIET_VERDICTS.get(row["verdict"], SHOWN))
-        return nouns
+        return [_QUIET_VERDICTS.get(verdict, SHOWN) for verdict in self._frame.loc[frame.index, "verdict"]]
 
 
 def _build_outages(frame: pd.DataFrame, topology: Topology, notes: Iterable[str]) -> Outages:
@@ -83,37 +74,6 @@ def _describe_verdicts(frame: pd.DataFrame) -> str:
         is_known = (frame["verdict"] != "unknown").any()
         sentences.insert(0, "The evidence shows no outage" if is_known else "The impact is unknown")
     return ". ".join(sentences)
-
-
-def tabulate_recorded_outages(
-    outages: Sequence[Outage], impact: IncidentImpact, topology: Topology, notes: Sequence[str]
-) -> Table:
-    """Return the measured downtime, and the prediction for the best simulated candidate."""
-    rows = [
-        (
-            *(outage.service, outage.measured, *(outage.measured_range or (None, None)), outage.is_ongoing),
-            *(outage.expected.low, outage.expected.mid, outage.expected.high, outage.inside),
-            *_get_impact_cells(impact[outage.service]),
-        )
-        for outage in outages
-    ]
-    frame = build_frame(
-        rows,
-        service=TEXT_DTYPE,
-        **dict.fromkeys(("observed_s", "observed_min_s", "observed_max_s"), FLOAT_DTYPE),
-        ongoing="boolean",
-        **_PREDICTION_COLUMNS,
-        as_predicted="boolean",
-        **_IMPACT_COLUMNS,
-    )
-    notes = [
-        *notes,
-        "Observed time includes stalled writes. 'As predicted' means that the observed and "
-        "simulated downtime ranges overlap.",
-        BUDGET,
-        *(f"{outage.service}: {outage.note}" for outage in outages if outage.note),
-    ]
-    return _build_outages(frame.set_index("service"), topology, notes)
 
 
 def tabulate_outages(

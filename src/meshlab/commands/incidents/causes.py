@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -20,7 +19,6 @@ from meshlab.commands.incidents.evidence import (
     select_episode,
     temporary_folder,
 )
-from meshlab.commands.incidents.recording import CandidateProgress, format_diagnosis
 from meshlab.commands.output import (
     Json,
     Overwrite,
@@ -28,10 +26,8 @@ from meshlab.commands.output import (
     ensure_writable,
     load_topology,
     print_notice,
-    print_result,
     show_activity,
 )
-from meshlab.model import InputError
 
 if TYPE_CHECKING:
     from meshlab.incident.record import Incident
@@ -69,16 +65,13 @@ def explain(
 ) -> None:
     """Rank the likely causes of an incident. Example: `meshlab incident incident --report report.html`
 
-    Recordings are compared with simulations. Imported logs are ranked by their messages, and the report replays the
-    faults that `incident edit` states, or else the top cause. `incident cause` corrects it.
+    The report replays the faults that `incident edit` states, or else the top cause. `incident cause` corrects it.
     """
     from zipfile import is_zipfile
 
     from meshlab.incident.edits.statement import is_statement
-    from meshlab.incident.edits.storage import load_edits
     from meshlab.incident.loading import apply_changed_zones
     from meshlab.incident.pipeline import analyse_files, load_summary, read_incident
-    from meshlab.incident.post_mortem import post_mortem
     from meshlab.incident.record import HEADER_FILE, SAMPLES_FILE, begin_recording
 
     ensure_writable(report)
@@ -108,40 +101,24 @@ def explain(
         links = masked == folder
         apply_changed_zones(masked, overwrite=overwrite)
         incident = read_incident(masked, overwrite=overwrite)
-        if not incident.samples or any(edit.is_stated for edit in load_edits(masked)):
-            if spec:
-                print_notice(
-                    "--spec is ignored here; pass it when importing: meshlab incident ingest PATH… --spec SPEC"
-                )
-            log_summary = load_summary(masked)
-            assert log_summary is not None
-            summary = select_episode(log_summary, parse_selection_time(at, episode), episode)
-            _explain_logs(
-                incident,
-                summary,
-                report,
-                seed=seed,
-                as_json=as_json,
-                verbose=verbose,
-                designs=designs,
-                overwrite=overwrite,
-                links=links,
+        if spec and not incident.samples:
+            print_notice(
+                "--spec is ignored here; pass it when importing: meshlab incident ingest PATH… --spec SPEC"
             )
-            return
-        if at or episode:
-            raise InputError.single(
-                "--at, --episode",
-                "a recording is analysed as a whole",
-                "use `meshlab triage FOLDER --at TIME`",
-            )
-        with CandidateProgress("candidates") as progress:
-            result = post_mortem(incident, seed=seed, progress=progress)
-        if report:
-            simulation = _add_designs(incident, result.summary, result.simulation, designs, seed)
-            _write_report(
-                report, replace(result, simulation=simulation).report, overwrite=overwrite, links=links
-            )
-        print_result(result.to_dict(), as_json, "" if as_json else format_diagnosis(result, every or verbose))
+        log_summary = load_summary(masked)
+        assert log_summary is not None
+        summary = select_episode(log_summary, parse_selection_time(at, episode), episode)
+        _explain_logs(
+            incident,
+            summary,
+            report,
+            seed=seed,
+            as_json=as_json,
+            verbose=verbose or every,
+            designs=designs,
+            overwrite=overwrite,
+            links=links,
+        )
 
 
 def _explain_logs(

@@ -131,29 +131,20 @@ def _build_document(incident: Incident) -> dict[str, Any]:
 
 
 def _format_causes(document: dict[str, Any]) -> list[str]:
-    from meshlab.incident.report.formatting import percent
     from meshlab.incident.report.from_logs.summary import CONFIRMED
 
-    # The rows for an unknown cause and for no fault are shown only if they lead a recording's ranking.
-    is_recording = not any(row["confidence"] for row in document["causes"])
-    causes = [
-        row
-        for row in document["causes"]
-        if row["confidence"] or row["evidence"] or (is_recording and row["rank"] == 1)
-    ]
+    causes = [row for row in document["causes"] if row["confidence"]]
     lines = []
     for row in causes[:MAX_LISTED_CAUSES]:
         confidence = row["confidence"]
-        certainty = f"{confidence} confidence" if confidence else percent(row["probability"])
-        lines.append(f"{row['rank']}. {row['cause']} ({CONFIRMED if confidence == CONFIRMED else certainty})")
+        certainty = CONFIRMED if confidence == CONFIRMED else f"{confidence} confidence"
+        lines.append(f"{row['rank']}. {row['cause']} ({certainty})")
         locations = row["evidence"].split(", ") if row["evidence"] else []
         lines += [
             f"     {location}" for location in locations[: MAX_LISTED_LINES if confidence == CONFIRMED else 1]
         ]
     if len(causes) > MAX_LISTED_CAUSES:
         lines.append(f"{len(causes) - MAX_LISTED_CAUSES} more: see --json")
-    lines += (
-        [] if any(row["confidence"] or row["evidence"] for row in causes) else ["write the cause with --text"]
-    )
+    lines += [] if causes else ["write the cause with --text"]
     lines += [f"rejected: {name}" for name in document["rejected"]]
     return lines + [f"action: {action}" for action in document["actions"]]

@@ -1,7 +1,7 @@
 """The output of `meshlab incident watch`: a status screen on a terminal, and one line per change otherwise.
 
 Both are rendered from the JSON document of the live analysis. In it, ``not_well`` holds the unhealthy
-components, ``ranking`` the candidate causes, and ``do`` and ``never`` the actions to take and to avoid.
+components, ``causes`` the candidate causes, and ``do`` and ``never`` the actions to take and to avoid.
 ``silent_since`` is the time since which no machine has responded. Times are ISO 8601, so ``[11:19]`` is
 HH:MM:SS.
 """
@@ -59,7 +59,7 @@ class LiveIncidentDisplay:
         latest_analysis = self._analysis.latest
         if sys.stdout.isatty() and not self._as_json:
             lines = format_for_terminal(
-                render_screen(latest_analysis, now, unresponsive, self._analysis.exited_workers)
+                render_screen(latest_analysis, now, unresponsive, self._analysis.has_exited)
             ).split("\n")
             print(
                 CURSOR_HOME + "".join(f"{line}{ERASE_LINE_END}\n" for line in lines) + ERASE_BELOW,
@@ -83,7 +83,7 @@ class LiveIncidentDisplay:
 
 def find_changes(before: Document | None, current: Document) -> Iterator[dict[str, Any]]:
     """Yield one JSON object, with a ``text`` description, for each difference between two analyses."""
-    previous = before or {"not_well": {}, "silent_since": None, "ranking": None, "do": [], "never": []}
+    previous = before or {"not_well": {}, "silent_since": None, "causes": [], "do": [], "never": []}
     if current["silent_since"] != previous["silent_since"]:
         since = current["silent_since"]
         text = f"no machine answers: {CONNECTIVITY_WARNING}" if since else "machines answer again"
@@ -101,15 +101,9 @@ def find_changes(before: Document | None, current: Document) -> Iterator[dict[st
                 "state": entry["state"],
                 "text": text,
             }
-    if current["ranking"] and _summarize_ranking(current["ranking"]) != _summarize_ranking(
-        previous["ranking"]
-    ):
-        yield {
-            "at": current["at"],
-            "change": "causes",
-            **current["ranking"],
-            "text": "; ".join(describe_cause(current["ranking"])),
-        }
+    if current["causes"] != previous["causes"]:
+        text = "; ".join(describe_causes(current))
+        yield {"at": current["at"], "change": "causes", "causes": current["causes"], "text": text}
     for section in ("do", "never"):
         if current[section] != previous[section]:
             text = "; ".join(entry[section] for entry in current[section]) or "nothing"
@@ -125,52 +119,15 @@ def format_saved_message(folder: Path) -> str:
     return f"the incident is in {folder}: meshlab incident {folder}"
 
 
-def _summarize_ranking(ranking: Document | None) -> object:
-    """Return the parts of a ranking whose change is reported: its stability, and its top cause."""
-    if ranking is None:
-        return None
-    return (
-        ranking["settled"],
-        [candidate["name"] for candidate in ranking["causes"][:1]],
-        _has_likely_cause(ranking),
-    )
-
-
-def _has_likely_cause(ranking: Document) -> bool:
-    top_probability = ranking["causes"][0]["probability"] if ranking["causes"] else 0.0
-    return bool(top_probability > max(ranking["none_of_these"], ranking["nothing_failed"]))
-
-
 def format_change(change: Document) -> str:
     label = {"causes": "cause: ", "do": "to do: ", "never": "never: "}.get(change["change"], "")
     return f"{change['at'][11:19]}  {label}{change['text']}"
 
 
-def describe_cause(ranking: Document | None) -> Iterator[str]:
-    """Yield the top cause or, while the ranking may still change, the leading candidates."""
-    from meshlab.incident.report.formatting import UNKNOWN_CAUSE, percent
-    from meshlab.incident.report.from_logs.summary import MIN_PROBABILITY
-
-    if ranking is None:
-        yield "unknown: not analysed yet"
-        return
-    if ranking["quiet"]:
-        yield "no failure detected so far"
-        return
-    if ranking["settled"]:
-        top_cause = ranking["causes"][0]
-        yield f"{top_cause['name']} ({percent(top_cause['probability'])})"
-        if top_cause["alike"]:
-            yield f"indistinguishable from: {', '.join(top_cause['alike'])}"
-        return
-    yield "not known yet: the ranking may still change"
-    candidates = [(candidate["probability"], candidate["name"]) for candidate in ranking["causes"]]
-    candidates += [(ranking["none_of_these"], UNKNOWN_CAUSE), (ranking["nothing_failed"], "nothing failed")]
-    yield from (
-        f"{percent(probability)}  {name}"
-        for probability, name in candidates
-        if probability >= MIN_PROBABILITY
-    )
+def describe_causes(analysis: Document) -> list[str]:
+    """Return the ranked causes, or else whether anything fails."""
+    causes = [f"{cause['name']} ({cause['confidence']} confidence)" for cause in analysis["causes"]]
+    return causes or ["unknown" if analysis["not_well"] else "no failure detected so far"]
 
 
 def _format_unresponsive(names: str) -> str:
@@ -180,9 +137,7 @@ def _format_unresponsive(names: str) -> str:
     return summarize_names(names.split(", "), MAX_UNRESPONSIVE_NAMES)
 
 
-def render_screen(
-    analysis: Document | None, now: float, unresponsive: str, stopped_analyses: Sequence[str] = ()
-) -> str:
+def render_screen(analysis: Document | None, now: float, unresponsive: str, has_stopped: bool = False) -> str:
     """Render the unhealthy components, the likely cause, the advice and the recent events."""
     from meshlab.commands.incidents.screen import MAX_ENTRIES_PER_LABEL, render_labelled
 
@@ -192,9 +147,8 @@ def render_screen(
     ]
     if unresponsive:
         header += render_labelled("no response", [_format_unresponsive(unresponsive)])
-    header += render_labelled(
-        "warning", (f"analysis of the {subject} stopped; recording continues" for subject in stopped_analyses)
-    )
+    if has_stopped:
+        header += render_labelled("warning", ["the analysis stopped; recording continues"])
     if analysis is None:
         return "\n".join([*header, "no results yet"])
     lag_s = now - analysis["watched_s"]
@@ -212,10 +166,8 @@ def render_screen(
     healthy_text = (
         f"all {analysis['parts']} probed components are healthy" if analysis["parts"] else "no results yet"
     )
-    checks = analysis["ranking"]["decide_by"] if analysis["ranking"] else ()
     advice = [
-        *render_labelled("cause", describe_cause(analysis["ranking"])),
-        *render_labelled("to confirm", (entry["command"] for entry in checks)),
+        *render_labelled("cause", describe_causes(analysis)),
         *render_labelled("to do", (f"{entry['do']} ({entry['why']})" for entry in analysis["do"])),
         *render_labelled("never", (entry["never"].removeprefix("do not ") for entry in analysis["never"])),
     ]

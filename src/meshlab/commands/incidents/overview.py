@@ -51,14 +51,11 @@ class _Item:
     rank: int = _REQUIRED
 
 
-def render_overview(summary: Summary, causes_note: str = "", reserved_lines: int = 0) -> str:
-    """Return one screen, less `reserved_lines`. `causes_note` replaces the causes and the advice."""
+def render_overview(summary: Summary, reserved_lines: int = 0) -> str:
+    """Return one screen, less `reserved_lines`."""
     items = [_Item("", Entry(excerpt(summary["headline"], 3 * MAX_WIDTH - 30))), *_list_state(summary)]
-    if causes_note:
-        items.append(_Item("cause", Entry(causes_note)))
-    else:
-        items += (*_list_cause(summary), *_list_changes(summary), *_list_next_steps(summary))
-    items += (*_list_impact(summary), *_list_others(summary, with_causes=not causes_note))
+    items += (*_list_cause(summary), *_list_changes(summary), *_list_next_steps(summary))
+    items += (*_list_impact(summary), *_list_others(summary))
     items += (
         _Item("replicas", one) for one in limited(describe_replicas(summary), MAX_REPLICAS, "--verbose")
     )
@@ -229,9 +226,9 @@ def _list_next_steps(summary: Summary) -> Iterator[_Item]:
         yield _Item("next", Entry(text, commands=step.commands[:MAX_COMMANDS]), rank)
 
 
-def _list_others(summary: Summary, *, with_causes: bool) -> Iterator[_Item]:
+def _list_others(summary: Summary) -> Iterator[_Item]:
     """Yield further causes, other episodes, unexplained errors and broken references."""
-    causes = summary["ranking"]["causes"] if with_causes else []
+    causes = summary["ranking"]["causes"]
     shown = [Entry("", quotes=tuple(content.quotes(cause)[:3])) for cause in causes[:3]]
     for position, cause in enumerate(causes[1:3]):
         is_rival = cause["role"] != "symptom" and cause["resolved"] == causes[0]["resolved"]

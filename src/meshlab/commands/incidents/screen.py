@@ -38,9 +38,6 @@ from meshlab.views.terminal import format_for_terminal, get_terminal_width
 
 MAX_ENTRIES_PER_LABEL = 12
 LABEL_WIDTH = 12
-RECORDING_HINT = (
-    "causes are ranked by `meshlab incident FOLDER`, which compares the recording with simulations"
-)
 
 
 def print_triage(
@@ -52,25 +49,18 @@ def print_triage(
     elif verbose:
         print(render_screen(summary))
     else:
-        print(render_overview(summary, RECORDING_HINT if summary.get("watched") else "", reserved_lines))
+        print(render_overview(summary, reserved_lines))
 
 
 def build_document(summary: Summary) -> dict[str, Any]:
-    """Return the summary with the selected episode's ranking at its top level.
-
-    A recording of health probes (``"watched"``) gets `RECORDING_HINT` instead of causes.
-    """
-    ranking = (
-        {"causes": [], "why_no_causes": RECORDING_HINT} if summary.get("watched") else summary["ranking"]
-    )
+    """Return the summary with the selected episode's ranking at its top level."""
     parts = {name: part for name, part in summary.items() if name != "ranking"}
-    return {**parts, **ranking, "chain_services": summarize_services(summary)}
+    return {**parts, **summary["ranking"], "chain_services": summarize_services(summary)}
 
 
 def render_screen(summary: Summary) -> str:
     """Return the screen, ready to print: wrapped, and without control characters."""
-    is_recording = summary.get("watched")
-    causes = [Entry(RECORDING_HINT)] if is_recording else limited(content.causes(summary), 3)
+    causes = limited(content.causes(summary), 3)
     unusual_messages = limited(content.messages(summary, shown=causes), 4)
     recent_messages = limited(content.recent(summary, [*causes, *unusual_messages]), 3)
     background_messages = content.messages(summary, background=True, shown=[*causes, *recent_messages])
@@ -101,7 +91,7 @@ def render_screen(summary: Summary) -> str:
             ],
             "recent": recent_messages,
         },
-        {"next steps": [] if is_recording else content.actions(summary)},
+        {"next steps": content.actions(summary)},
         {"episodes": limited(content.other_episodes(summary), 4)},
         {
             "findings": limited(list(_describe_findings(summary)), 8),

@@ -17,7 +17,7 @@ from meshlab.incident.collect.observe.timeline_builder import (
     find_unresolved,
 )
 from meshlab.incident.detect.interface import IncidentFinding, get_fault_definition
-from meshlab.incident.rank.simulation.window import BLIP_S
+from meshlab.incident.detect.observations import BLIP_S
 from meshlab.model import RaftGroup, State, Timeline, Topology
 from meshlab.simulate.run.parts import ClusterPart, PartKind
 

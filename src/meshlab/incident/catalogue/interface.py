@@ -122,8 +122,6 @@ class FaultDefinition:
     during_boot: bool = False
     """Its log lines are normal during a boot."""
     leads_to: tuple[str, ...] = ()
-    explained_by: tuple[str, ...] = ()
-    """Logged faults that an outside observer cannot distinguish from this one."""
     check: tuple[str, ...] = ()
     """Templates of read-only commands. The first whose variables are known is shown."""
     advice: FaultAdvice = FaultAdvice("read the quoted line and the lines before it")
@@ -133,8 +131,6 @@ class FaultDefinition:
     scenario: tuple[str, ...] = ()
     """Simulator faults that reproduce it. `pod_scenario` replaces them for a finding about a pod."""
     pod_scenario: tuple[str, ...] = ()
-    names_scenario: bool = False
-    """Simulator faults of this kind are reported under this id."""
     injection: Injection = Injection()
     source: str = ""
     """Where the vendor emits the message."""

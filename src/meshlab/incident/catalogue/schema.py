@@ -138,9 +138,8 @@ class RuleReader:
                     self._verify_signature(signature, node[key], index, events)
             if len(self.problems) == problem_count:
                 self._verify_templates(fault, node)
-            for key, others in (("leads-to", fault.leads_to), ("explained-by", fault.explained_by)):
-                for other in (other for other in others if other not in known):
-                    self._report_unknown(node, key, "fault or kind", other, known)
+            for other in (other for other in fault.leads_to if other not in known):
+                self._report_unknown(node, "leads-to", "fault or kind", other, known)
 
     def _verify_signature(
         self, signature: Signature, parent: Any, index: int, events: Collection[str]

@@ -143,10 +143,6 @@ def _load_built_in() -> Catalogue:
 BUILT_IN = _load_built_in()
 FAULTS = BUILT_IN.faults
 """The built-in faults by id. For a finding use `get_fault_definition`, which also covers user rules."""
-SIMULATED_AS = {
-    fault.scenario[0].partition(":")[0]: fault.id for fault in FAULTS.values() if fault.names_scenario
-}
-"""The fault id that each kind of simulator fault is reported as."""
 
 
 def load_catalogue(rules: str | Path | Iterable[str | Path] | None = None) -> Catalogue:

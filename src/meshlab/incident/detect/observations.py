@@ -13,6 +13,8 @@ from meshlab.model.timeline import Span
 
 MIN_SYMPTOM_S = 2.0
 """A shorter interval may be just one or two lost probes."""
+BLIP_S = 3.0
+"""A state that lasts up to this long at the end of a recording, or that a replay lacks, is not relied on."""
 STUCK_AFTER_S = 30.0
 """Within this time, an etcd learner is normally promoted and a syncing blockchain node makes progress."""
 

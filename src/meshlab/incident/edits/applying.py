@@ -1,4 +1,4 @@
-"""Apply the operator's edits to a diagnosis (`PipelineResult.to_dict`) or to the ranking of a recording.
+"""Apply the operator's edits to a diagnosis (`PipelineResult.to_dict`).
 
 An edited episode keeps the values that it replaced under ``"automatic"``, so the edits can be changed or undone
 without analysing the evidence again.
@@ -43,11 +43,10 @@ def apply_saved_edits(summary: Summary, folder: Path, *, select_edited: bool = T
 def apply_edits(summary: Summary, edits: Edits, topology: Topology, *, select_edited: bool = False) -> Json:
     """Return a diagnosis with these edits in place of any earlier ones.
 
-    Edits that match no episode are described under ``"unapplied_edits"``. Without a statement, the
-    diagnosis of a recording is unchanged, because its causes are ranked separately; see `edit_ranking`.
+    Edits that match no episode are described under ``"unapplied_edits"``.
     """
     summary = remove_edits(summary)
-    if not edits or (summary.get("watched") and not edits[-1].is_stated):
+    if not edits:
         return summary
     episodes = list(summary["episodes"])
     assigned = assign_episodes(summary, edits)
@@ -84,6 +83,7 @@ def _cover_period(episode: Mapping[str, Any], statement: EpisodeEdits, summary: 
         "findings": sorted({index for other in overlapping for index in other["findings"]}),
         "statement": {
             "faults": list(statement.faults),
+            "has_cause": bool(statement.confirmed),
             "leaders": dict(statement.leaders),
             "requests": {service: asdict(series) for service, series in statement.requests.items()},
             "request_lines": dict(statement.request_lines),
@@ -128,7 +128,7 @@ def remove_edits(summary: Summary) -> Json:
     return select(restored, index=index if index is not None and index < len(episodes) else None)
 
 
-def edit_ranking(
+def _edit_ranking(
     ranking: Mapping[str, Any], edit: EpisodeEdits, findings: Sequence[Mapping[str, Any]], topology: Topology
 ) -> Json:
     """Return a ranking with the confirmed causes first, the rejected ones under ``"rejected"``, and new advice.
@@ -263,7 +263,7 @@ def _advise(
 def _edit_episode(
     episode: Mapping[str, Any], edit: EpisodeEdits, findings: Sequence[Mapping[str, Any]], topology: Topology
 ) -> Json:
-    edited = edit_ranking(episode, edit, findings, topology)
+    edited = _edit_ranking(episode, edit, findings, topology)
     causes = edited["causes"]
     for cause in causes[: len(edit.confirmed)]:
         cause["resolved"] = bool(episode["resolved"]) if cause["resolved"] is None else cause["resolved"]

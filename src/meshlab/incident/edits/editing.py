@@ -38,7 +38,7 @@ _FAULT_REFERENCE_PATTERN = re.compile(r"[a-z0-9-]+=\S*")
 
 @dataclass(frozen=True)
 class EpisodeEditor:
-    """Changes the edits of the selected episode, or of a recording. Each change returns all the incident's edits.
+    """Changes the edits of the selected episode. Each change returns all the incident's edits.
 
     `causes` is the ranking as the operator sees it, with the current `edits` applied. Its rows for "unknown
     cause" and "no fault" have no ``chain``.
@@ -250,10 +250,7 @@ class EpisodeEditor:
     @cached_property
     def current(self) -> EpisodeEdits:
         """The edits of the selected episode, which are empty if it has none yet."""
-        if self.incident.samples:
-            saved = self.edits[-1] if self.edits else None
-        else:
-            saved = assign_episodes(remove_edits(self.summary), self.edits).get(self.summary["episode"])
+        saved = assign_episodes(remove_edits(self.summary), self.edits).get(self.summary["episode"])
         return saved or create_episode_edits(self.summary)
 
     def _replace_current(self, changed: EpisodeEdits) -> Edits:

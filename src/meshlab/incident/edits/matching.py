@@ -39,6 +39,11 @@ def assign_episodes(summary: Summary, edits: Edits) -> dict[int, EpisodeEdits]:
         else:
             index = _find_episode(summary, edit, is_same_incident)
         is_written = is_same_incident and edit.confirmed and not summary.get("cut")
+        if index is None and is_same_incident and "watched" in summary and not edit.is_stated:
+            # A recording is one incident, even if its probes found nothing. Until 0.7.0, it had no episodes to edit.
+            severities = {n: episode["severity"] for n, episode in enumerate(summary["episodes"])}
+            index = max(severities, key=severities.__getitem__, default=None)
+            is_written = True
         if index is None and (edit.is_stated or is_written):
             index, next_index = next_index, next_index + 1
         if index is not None:

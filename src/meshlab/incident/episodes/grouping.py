@@ -92,7 +92,9 @@ class Episode:
         score = _weigh(worst) + math.log(max(len(faults), 1)) + repeated + 2 * confirmed
         states = {signal.finding.details.get("replica_state") for signal in self.signals if signal.finding}
         is_monitored = any(
-            "monitoring" in signal.finding.details for signal in self.signals if signal.finding
+            signal.probed or "monitoring" in signal.finding.details
+            for signal in self.signals
+            if signal.finding
         )
         return max(score, NOTABLE) if is_monitored or states - {None, ReplicaState.CATCHING_UP} else score
 

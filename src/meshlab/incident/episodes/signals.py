@@ -42,11 +42,13 @@ class Signal:
     resolved, resolution
         Whether it had ended at capture (None if unknown), and the reason.
     background
-        Why it does not open an episode: boot, chronic or undated. Empty if it does.
+        Why it does not open an episode: boot, chronic, undated or before the recording. Empty if it does.
     check
         The status check of the object that it is about, else of the one that logged it.
     confirmed
         Whether a failing status check at capture shows it.
+    probed
+        Whether the probes of a recording show it.
     refuted
         Whether `check` passed well after its last line.
     outdated
@@ -75,6 +77,7 @@ class Signal:
     resolution: str = ""
     background: str = ""
     confirmed: bool = False
+    probed: bool = False
     failing: bool = False
     truncated: bool = False
     age_s: float = 0.0

@@ -1,73 +1,37 @@
-"""The live status of an incident: unhealthy components, events, probable causes and advice.
+"""The live status of an incident: unhealthy components, events, causes and advice.
 
 Everything is JSON data, because it is computed and displayed in different processes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any
 
 from meshlab.capacity.advise import Advice
 from meshlab.incident.advise.condition import advise_on_condition, infer_condition_from_recording
-from meshlab.incident.advise.recorded_causes import serialize_explanation
 from meshlab.incident.collect.observe.samples import WatchSamples
 from meshlab.incident.collect.observe.timeline_builder import describe_observer_overload
+from meshlab.incident.detect.interface import Evidence
+from meshlab.incident.detect.observations import detect_recorded_findings
+from meshlab.incident.diagnosis import describe_cause
+from meshlab.incident.episodes.grouping import Episode
+from meshlab.incident.episodes.probed import build_probed_signal
 from meshlab.incident.live_analysis.blackouts import find_blackouts, is_blackout_ongoing
-from meshlab.incident.rank.simulation.explain import Explanation
+from meshlab.incident.rank.hypotheses import Hypothesis, rank_episode
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.model import State, Timeline, Topology
 
-StatusDocument = Mapping[str, Any]
-
-SETTLED_S = 30.0
-"""A cause is settled once it has led every ranking for this much recorded time."""
-MIN_SETTLED_PROBABILITY = 0.5
 MAX_SHOWN_CAUSES = 3
 
 
-class RankingTracker:
-    """Tracks whether the top cause of successive rankings has stopped changing."""
-
-    def __init__(self) -> None:
-        self._top_causes: frozenset[str] = frozenset()
-        self._since = 0.0
-
-    def update(self, explanation: Explanation, time_s: float) -> bool:
-        """Record the ranking at `time_s`, and return whether its top cause is settled.
-
-        Indistinguishable causes alternate in first place, so it is enough that one stays in the top group.
-        """
-        best = explanation.best
-        top_causes = frozenset((best.name, *best.alike)) if explanation.known and best.fault else frozenset()
-        if not self._top_causes & top_causes:
-            self._top_causes = top_causes
-            self._since = time_s
-        self._top_causes &= top_causes
-        return (
-            bool(top_causes)
-            and best.probability >= MIN_SETTLED_PROBABILITY
-            and time_s - self._since >= SETTLED_S
-        )
-
-
-def summarize_ranking(
-    explanation: Explanation, timeline: Timeline, topology: Topology, *, settled: bool
-) -> dict[str, Any]:
-    """Return the current ranking for JSON. Cause-specific advice is included only if it is `settled`."""
-    ranking = serialize_explanation(explanation, timeline, topology)
-    return {
-        "quiet": ranking["quiet"],
-        "settled": settled,
-        "causes": [
-            {"name": cause["name"], "probability": cause["probability"], "alike": cause["alike"]}
-            for cause in ranking["causes"][:MAX_SHOWN_CAUSES]
-        ],
-        "none_of_these": ranking["none_of_these"],
-        "nothing_failed": ranking["nothing_failed"],
-        "decide_by": ranking["decide_by"],
-        "advice": ranking["advice"] if settled else [],
-    }
+def _rank_causes(timeline: Timeline, topology: Topology) -> list[Hypothesis]:
+    """Return the faults that the probes have shown so far, as the rules rank them."""
+    signals = [build_probed_signal(one, timeline) for one in detect_recorded_findings(timeline, topology)]
+    if not signals:
+        return []
+    ranking = rank_episode(Episode(tuple(signals)), Evidence((), topology))
+    return [cause for cause in ranking.hypotheses if cause.lead.role != "symptom"][:MAX_SHOWN_CAUSES]
 
 
 def summarize_state(samples: WatchSamples, timeline: Timeline, topology: Topology) -> dict[str, Any]:
@@ -77,6 +41,7 @@ def summarize_state(samples: WatchSamples, timeline: Timeline, topology: Topolog
     components, and ``parts`` counts all observed ones.
     """
     epoch = samples.epoch
+    causes = _rank_causes(timeline, topology)
     recommended_actions, prohibited_actions = (
         _merge_advice(*advise_on_condition(infer_condition_from_recording(timeline, topology), topology))
         if timeline.horizon > 0
@@ -101,22 +66,12 @@ def summarize_state(samples: WatchSamples, timeline: Timeline, topology: Topolog
             {"at": format_rfc3339(epoch + time), "component": component, "text": text}
             for time, component, text in sorted(_list_changes(timeline))
         ],
+        "causes": [{"name": describe_cause(cause), "confidence": cause.confidence} for cause in causes],
         "parts": len(timeline.components),
         "notes": list(describe_observer_overload(samples)),
         "do": recommended_actions,
         "never": prohibited_actions,
     }
-
-
-def merge_status(status: StatusDocument, ranking: StatusDocument | None) -> dict[str, Any]:
-    """Add the latest ranking and its advice to a state. `ranking` is None until the first one is ready."""
-    advice = ranking["advice"] if ranking else []
-
-    def deduplicate(key: str) -> list[dict[str, str]]:
-        reasons = {entry[key]: entry["why"] for entry in (*advice, *status[key]) if entry[key]}
-        return [{key: text, "why": reason} for text, reason in reasons.items()]
-
-    return {**status, "ranking": ranking, "do": deduplicate("do"), "never": deduplicate("never")}
 
 
 def _list_changes(timeline: Timeline) -> Iterator[tuple[float, str, str]]:

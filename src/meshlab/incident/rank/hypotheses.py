@@ -14,14 +14,21 @@ from dataclasses import dataclass, replace
 
 from meshlab.incident.catalogue.interface import INTERMEDIATE_PRIOR
 from meshlab.incident.detect.formatting import format_count
-from meshlab.incident.detect.interface import Evidence
+from meshlab.incident.detect.interface import Evidence, IncidentFinding
 from meshlab.incident.episodes.baseline import GAP_S
 from meshlab.incident.episodes.consequences import Consequences
 from meshlab.incident.episodes.grouping import Episode, causal_view
 from meshlab.incident.episodes.signals import RETRY_S, Signal
 from meshlab.incident.graph.interface import RootCause
-from meshlab.incident.rank.ranking import OTHER, QUIET
 
+OTHER, QUIET = 0.05, 0.01
+"""The priors of a fault that no line reports, and of no fault."""
+SURE = 0.9
+"""A less probable cause is compared with the next one."""
+HARMLESS_KINDS = ("probe", "false-alarm")
+"""The kinds of findings which show that an apparent fault is harmless."""
+CONSISTENT_PROBABILITY = 0.8
+"""The probability of no fault if all errors are known to be harmless, and of a fault if none is."""
 EXPLAINS_FAULT, EXPLAINS_SYMPTOM = 8.0, 3.0
 """Likelihood ratios for each fault and symptom explained. Symptoms are correlated, so each is weak evidence."""
 CONFIRMED = 3.0
@@ -96,6 +103,17 @@ def rank_episode(
     ranked.sort(key=lambda hypothesis: -hypothesis.probability)
     hypotheses = tuple(_add_confidence(hypothesis, ranked) for hypothesis in ranked)
     return EpisodeRanking(hypotheses, unknown_score / total, QUIET / total)
+
+
+def estimate_no_fault(findings: Sequence[IncidentFinding], *, has_errors: bool, is_healthy: bool) -> float:
+    """Return the probability that nothing failed, given that no finding shows a fault.
+
+    Unexplained errors lower it. Passing status checks or findings of harmless noise raise it.
+    """
+    if has_errors:
+        return 1 - CONSISTENT_PROBABILITY
+    is_harmless = any(finding.kind in HARMLESS_KINDS for finding in findings)
+    return CONSISTENT_PROBABILITY if is_healthy or is_harmless else 0.5
 
 
 def _list_candidates(
@@ -223,6 +241,8 @@ def _list_support(hypothesis: Hypothesis) -> Iterator[str]:
     lead = hypothesis.lead
     if lead.confirmed:
         yield "the status at capture shows it"
+    if any(signal.probed for signal in hypothesis.signals):
+        yield "the probes show it"
     if any(signal.finding and signal.finding.corroborated for signal in hypothesis.signals):
         yield "independent evidence confirms it"
     effects = (

@@ -12,8 +12,6 @@ from meshlab.base.units import humanize_duration
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.observe.timeline_builder import find_initial_leaders
 from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding
-from meshlab.incident.rank.combined import PEER_REPORTED_FAULTS
-from meshlab.incident.rank.simulation.pairs import get_fault_machines
 from meshlab.incident.record import Incident, get_service_names
 from meshlab.incident.record import has_spec as has_spec
 from meshlab.incident.record import has_topology as has_topology
@@ -44,6 +42,8 @@ ANY_PROGRAM_FAULTS = frozenset(
     | {"ends-again", "full-disk", "throttled", "overload"}
 )
 """Faults that any program can have, although their example names one."""
+PEER_REPORTED_FAULTS = ("certificate", "not-yet-valid", "certificate-name", "certificate-authority")
+"""Faults that the peers of the faulty component report."""
 PROGRAMS = {"kube-apiserver": "kubernetes-api", "bao": "vault"} | {
     name: name for name in ("etcd", "vault", KUBELET)
 }
@@ -160,9 +160,24 @@ def find_affected_voters(scenario: Scenario, group: RaftGroup, topology: Topolog
     affected = {
         name
         for fault in faults
-        for name in (min(fault.groups, key=len) if fault.groups else get_fault_machines(fault, topology))
+        for name in (min(fault.groups, key=len) if fault.groups else _list_machines(fault, topology))
     }
     return [voter for voter in group.voters if voter in affected]
+
+
+def _list_machines(fault: Fault, topology: Topology) -> set[str]:
+    """Return the machines that a fault is on. A service fails on all of its machines."""
+    if fault.machine:
+        return {fault.machine}
+    members = {service.name: service.members for service in topology.services if service.role == "api"}
+    members |= {group.name: group.voters for group in topology.raft_groups}
+    targets = members.get(fault.targets[0], fault.targets) if fault.kind == "fail" else fault.targets
+    hosts = {workload.name: workload.machines for workload in topology.workloads}
+    return {
+        name
+        for target in targets
+        for name in hosts.get(target) or (one.name for one in topology.machines_in(target))
+    }
 
 
 def _parse_examples(fault_id: str, scenario: tuple[str, ...]) -> tuple[Fault, ...]:

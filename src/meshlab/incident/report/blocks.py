@@ -24,9 +24,9 @@ from meshlab.base.reporting.blocks import (
 )
 from meshlab.incident.store.rows import EvidenceRow
 
-RANKING, REPLAY, COUNTERFACTUALS = SIMULATIONS = ("sim-ranking", "sim-replay", "sim-otherwise")
+REPLAY, COUNTERFACTUALS = SIMULATIONS = ("sim-replay", "sim-otherwise")
 """The citations that refer to a simulation instead of a log line."""
-SIMULATION_LABELS = {RANKING: "ranking", REPLAY: "replay", COUNTERFACTUALS: "counterfactuals"}
+SIMULATION_LABELS = {REPLAY: "replay", COUNTERFACTUALS: "counterfactuals"}
 MAX_ROWS = 200
 _AUDITING_PROGRAMS = ("cloudtrail", "kube-apiserver", "omni", "vault", "shell")
 _SHARED_ACCOUNTS = ("", "somebody", "root", "admin", "token", "Omni itself")

@@ -16,19 +16,16 @@ from meshlab.incident.detect.bursts import group_by, group_overlapping
 from meshlab.incident.detect.chains.outages import FAULT_BY_STATE
 from meshlab.incident.detect.chains.replicas import read_intervals
 from meshlab.incident.detect.formatting import join_names
+from meshlab.incident.detect.observations import BLIP_S
 from meshlab.incident.impact.assessment import IncidentImpact
 from meshlab.incident.impact.logs import TIME_RESOLUTION_S
 from meshlab.incident.impact.service import Impact, format_lower_bound
 from meshlab.incident.impact.spans import Source, Span
-from meshlab.incident.rank.simulation.replay import TOLERANCE_S
-from meshlab.incident.rank.simulation.replay import TOLERANCE_SHARE as FITTED_TOLERANCE_SHARE
-from meshlab.incident.rank.simulation.visibility import SeriesByName
-from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.incident.rank.stated import locate_pods
 from meshlab.incident.report.blocks import REPLAY
 from meshlab.incident.report.compared_requests import MAX_FAILOVER_S, ComparedRequests
 from meshlab.incident.report.formatting import format_range
-from meshlab.incident.report.from_logs.summary import Summary, selected
+from meshlab.incident.report.from_logs.summary import Summary
 from meshlab.incident.report.replay_check import ReplayCheck
 from meshlab.model import Interval, State, Timeline, Topology
 from meshlab.model.chains.states import MIN_LIMIT_S, ReplicaState
@@ -37,6 +34,7 @@ from meshlab.simulate.requests.course import apply_requests, follow_requests
 from meshlab.simulate.requests.model import describe_unknown_requests
 from meshlab.simulate.run.prediction import Prediction
 
+TOLERANCE_S = 5.0
 TOLERANCE_SHARE = 0.2
 """By how much of an outage the replay may differ. Stated times and simulated catch-up speeds are no more exact. [E]"""
 MAX_DIFFERENCES = 3
@@ -162,7 +160,7 @@ def compare(
     impact: IncidentImpact,
     prediction: Prediction,
     zero: float,
-    probed: Sequence[SeriesByName] = (),
+    probed: Sequence[Timeline] = (),
 ) -> Comparison:
     """Compare an impact with a prediction whose scenario starts at `zero`, in Unix seconds.
 
@@ -186,9 +184,6 @@ def compare(
     indirect = (
         {"mesh", *(workload.group or workload.name for workload in topology.workloads)} if probed else ()
     )
-    probed_runs = [_convert_series(series, horizon) for series in probed]
-    is_fitted = probed and "statement" not in selected(summary)
-    share = FITTED_TOLERANCE_SHARE if is_fitted else TOLERANCE_SHARE
     symptoms: list[Symptom] = []
     measured = {service.service: service.requests for service in services}
     requests = {
@@ -202,9 +197,9 @@ def compare(
         is_chain = service.service in topology and getattr(topology[service.service], "is_blockchain", False)
         if is_chain and topology.platform.get_service(service.service).main.name in counted:
             service = _keep_unmeasured(service)
-        service_runs = probed_runs if service.service in indirect else runs
+        service_runs = probed if service.service in indirect else runs
         compared = _drop_timeouts(service, service_runs, zero) if probed else service
-        symptoms += _compare_service(compared, _convert_spans(compared, zero, horizon), service_runs, share)
+        symptoms += _compare_service(compared, _convert_spans(compared, zero, horizon), service_runs)
     for name in (*replicas.components, *places):
         members = (
             [name, *(machine.name for machine in topology.machines_in(name))] if name in places else [name]
@@ -283,15 +278,6 @@ def _name_vault_pods(topology: Topology, summary: Summary) -> dict[str, str]:
     vaults = {workload.name for workload in topology.workloads if workload.role == "vault"}
     pods = locate_pods(topology, summary).items()
     return {pod: f"vault on {machine}" for pod, (workload, machine) in pods if workload in vaults}
-
-
-def _convert_series(series: SeriesByName, horizon: float) -> Timeline:
-    intervals = (
-        Interval(name, state, start, end)
-        for name, track in series.items()
-        for start, end, state, _ in track.spans(horizon)
-    )
-    return Timeline("predicted", horizon, tuple(intervals))
 
 
 def _convert_spans(impact: Impact, zero: float, horizon: float) -> Timeline:
@@ -378,9 +364,7 @@ def _format(seconds: float) -> str:
     return humanize_duration(round(seconds) if seconds >= 10 else round(seconds, 1))
 
 
-def _compare_service(
-    impact: Impact, observed: Timeline, runs: Sequence[Timeline], tolerance_share: float
-) -> Iterator[Symptom]:
+def _compare_service(impact: Impact, observed: Timeline, runs: Sequence[Timeline]) -> Iterator[Symptom]:
     name = impact.service
     outages = [interval for interval in observed.get_intervals(name) if not interval.state.serving]
     serving = [interval for interval in observed.get_intervals(name) if interval.state.serving]
@@ -397,7 +381,7 @@ def _compare_service(
     proven_s = min(
         max(impact.outage_s, 0.0 if has_lost_clients else impact.client_failures_s), observed.horizon
     )
-    tolerance_s = max(TOLERANCE_S, 2 * impact.resolution_s, tolerance_share * max(proven_s, low))
+    tolerance_s = max(TOLERANCE_S, 2 * impact.resolution_s, TOLERANCE_SHARE * max(proven_s, low))
     symptom = (
         f"{name} unavailable for at least {format_lower_bound(proven_s)}"
         if proven_s >= TIME_RESOLUTION_S

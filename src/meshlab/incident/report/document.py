@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from typing import Any
 
 from meshlab.base.reporting.blocks import Section, Sentence
 from meshlab.incident.collect.files.store import SOURCES
 from meshlab.incident.detect.formatting import summarize_names
-from meshlab.incident.rank.simulation.replay import Outage
 from meshlab.incident.report import sections
 from meshlab.incident.report.actions import Action
 from meshlab.incident.report.blocks import Page, anonymize_accounts
@@ -23,11 +21,10 @@ from meshlab.model import Topology
 
 @dataclass(frozen=True)
 class Report(Page):
-    """A report as data, with the facts that it was built from. Only a recording has `outages`."""
+    """A report as data, with the facts that it was built from."""
 
     facts: ReportFacts
     timeline: IncidentTimeline
-    outages: tuple[Outage, ...] = ()
 
     @property
     def topology(self) -> Topology:
@@ -36,14 +33,6 @@ class Report(Page):
     @property
     def actions(self) -> tuple[Action, ...]:
         return self.facts.actions
-
-    def to_dict(self) -> dict[str, Any]:
-        return {
-            "title": self.title,
-            "subtitle": self.subtitle,
-            "outages": [outage.to_dict() for outage in self.outages],
-            "sections": [section.title for section in self.sections],
-        }
 
 
 def build_report(facts: ReportFacts) -> Report:

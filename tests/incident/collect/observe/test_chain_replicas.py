@@ -12,7 +12,7 @@ import meshlab
 from fakes.probe_samples import REFUSED, merge_samples, sample_probe
 from meshlab.incident.collect.observe.connections import ObserverConnections
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
-from meshlab.incident.rank.simulation.visibility import predict_observations
+from meshlab.incident.report.probed_states import _observe
 from meshlab.model import Interval, State, Timeline
 from meshlab.provision.manifests.chains import build_labels
 from meshlab.simulate.run.parts import ClusterPart
@@ -82,4 +82,4 @@ def test_replay_expects_a_chain_to_answer_while_any_replica_is_reachable(
     history = Timeline(
         origin="simulated", horizon=10.0, parts=tuple(Interval(path, State.DOWN, 0.0, 10.0) for path in paths)
     )
-    assert predict_observations(history, HARDENED, (), "outside")["tron"].at(5.0) is state
+    assert _observe(history, HARDENED).state_at("tron", 5.0) is state

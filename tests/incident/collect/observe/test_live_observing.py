@@ -21,7 +21,7 @@ from meshlab.incident.collect.collectors.interface import LiveSources
 from meshlab.incident.collect.observe.connections import ObserverConnections
 from meshlab.incident.collect.observe.observer import Observer
 from meshlab.incident.collect.observe.timeline_builder import find_initial_leaders, samples_to_timeline
-from meshlab.incident.rank.simulation.explain import explain
+from meshlab.incident.detect.observations import detect_recorded_findings
 from meshlab.live.talos.client import TalosClient
 from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.model import State, Timeline, Topology
@@ -142,9 +142,8 @@ def test_etcd_crash_loop_is_ranked_first(tmp_path: Path, cluster: Topology) -> N
         assert all(
             i.state is not State.UNREACHABLE for i in timeline.get_intervals(leader) if i.start > injected_at
         )
-        explanation = explain(watch.topology, timeline)
-        assert explanation.best.name == f"etcd on {leader} exited"
-        assert explanation.best.fault.at == pytest.approx(injected_at, abs=2.0)
+        findings = detect_recorded_findings(timeline, watch.topology)
+        assert ("ended", leader) in {(finding.fault, finding.component) for finding in findings}
 
     asyncio.run(run_scenario())
 

@@ -15,23 +15,18 @@ from fakes.probe_samples import (
     MASTERS,
     REFUSED,
     TIMED_OUT,
+    ResponseOverride,
     ResponseOverrides,
+    merge_samples,
     record_with_overrides,
-    write_recording,
 )
 from meshlab.incident.advise.condition import ClusterCondition
-from meshlab.incident.advise.recorded_causes import serialize_explanation
-from meshlab.incident.collect.observe.samples import read_samples
+from meshlab.incident.collect.observe.samples import ProbeSample
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.current_state import infer_state_from_samples
-from meshlab.incident.rank.combined import explain_incident
-from meshlab.incident.record import SAMPLES_FILE
-from meshlab.incident.report.episode.recorded_actions import BYPASS_OMNI, recommend_actions
-from meshlab.incident.report.formatting import answer_line, describe_unprobed_time
+from meshlab.incident.report.episode.probes import BEHIND_OMNI
 from meshlab.model import State, Topology
-from support.sample_incidents import build_incident_from_samples
-
-pytestmark = pytest.mark.usefixtures("shared_simulations")
+from support.sample_incidents import build_incident_from_samples, get_first_cause, load_recording
 
 
 def fail_talos_probes(machine: str) -> ResponseOverrides:
@@ -41,39 +36,10 @@ def fail_talos_probes(machine: str) -> ResponseOverrides:
 @pytest.mark.parametrize(
     "machine", ["master-1", "master-2", "worker-1"], ids=["leader", "follower", "worker"]
 )
-def test_machine_with_responsive_pods_is_not_lost(cluster: Topology, machine: str) -> None:
-    incident = build_incident_from_samples(
-        record_with_overrides(fail_talos_probes(machine)), cluster, "night"
-    )
-    first = serialize_explanation(explain_incident(incident), incident.timeline, cluster)["causes"][0]
-    assert (first["kind"], first["components"]) == ("talos-away", [machine])
-    assert {entry.state for entry in incident.timeline.intervals} == {State.UP}
-
-
-def test_brief_latency_does_not_hide_talos_outage(cluster: Topology) -> None:
-    late: ResponseOverrides = {
-        ("chain", name): lambda time: {"waited_s": 0.3 if 60 < time < 68 else 0.02}
-        for name in ("solana", "ethereum", "tron")
-    }
-    incident = build_incident_from_samples(
-        record_with_overrides({**fail_talos_probes("worker-1"), **late}), cluster, "night"
-    )
-    first, second, *_ = serialize_explanation(explain_incident(incident), incident.timeline, cluster)[
-        "causes"
-    ]
-    assert (first["kind"], second["kind"]) == ("talos-away", "slow-path")
-
-
-def test_machine_loss_outranks_talos_outage(cluster: Topology) -> None:
-    lost: ResponseOverrides = {**fail_talos_probes("master-2"), ("vault", "master-2"): TIMED_OUT}
-    incident = build_incident_from_samples(
-        record_with_overrides({**fail_talos_probes("worker-1"), **lost}), cluster, "night"
-    )
-    explanation = explain_incident(incident)
-    fact = "the Talos API of worker-1 is unresponsive, but its pods respond"
-    first = serialize_explanation(explanation, incident.timeline, cluster)["causes"][0]
-    assert (first["kind"], first["components"]) == ("machine-lost", ["master-2"])
-    assert first["against"][0]["text"] == fact and f"unexplained: {fact}" in answer_line(explanation)
+def test_machine_with_responsive_pods_is_not_lost(cluster: Topology, machine: str, tmp_path: Path) -> None:
+    samples = record_with_overrides(fail_talos_probes(machine))
+    assert get_first_cause(load_recording(samples, cluster, tmp_path)) == ("talos-away", [machine])
+    assert {entry.state for entry in samples_to_timeline(samples, cluster).intervals} == {State.UP}
 
 
 def test_advisor_counts_machine_as_up_with_caveat(cluster: Topology) -> None:
@@ -140,18 +106,9 @@ def fail_all_probes(*machines: str) -> ResponseOverrides:
 
 @pytest.mark.parametrize("delay_s", [2.0, 2.6, 9.0], ids=["half are late", "most are late", "all are late"])
 def test_overloaded_omni_is_not_a_cluster_failure(cluster: Topology, delay_s: float, tmp_path: Path) -> None:
-    samples = read_samples(
-        write_recording(record_with_overrides({}, omni_s=make_omni_delay(delay_s)), tmp_path) / SAMPLES_FILE
-    )
-    incident = build_incident_from_samples(samples, cluster, "night")
-    explanation = explain_incident(incident)
-    first = serialize_explanation(explanation, incident.timeline, cluster)["causes"][0]
-    assert (first["kind"], first["components"]) == ("provider-away", ["omni"])
-    assert describe_unprobed_time(explanation) and describe_unprobed_time(explanation) in answer_line(
-        explanation
-    )
-    (urgent,) = (entry for entry in recommend_actions(incident, explanation) if entry.kind in ("now", "wake"))
-    assert urgent.text == BYPASS_OMNI.text and urgent.evidence
+    incident = load_recording(record_with_overrides({}, omni_s=make_omni_delay(delay_s)), cluster, tmp_path)
+    assert "cause unknown" in incident.title and set(incident.to_frame()["component"]).isdisjoint(MACHINES)
+    assert BEHIND_OMNI in incident.notes
 
 
 def test_single_outage_is_detected_through_slow_omni(cluster: Topology) -> None:
@@ -194,3 +151,36 @@ def test_advisor_lists_machines_assumed_up(cluster: Topology) -> None:
     )
     assert condition == ClusterCondition()
     assert any(caveat.startswith(", ".join(MACHINES)) and "assumed" in caveat for caveat in caveats)
+
+
+def time_out_until(end: float) -> Callable[[float], ResponseOverride]:
+    return lambda time: TIMED_OUT if time < end else {}
+
+
+@pytest.mark.parametrize(
+    ("keys", "seconds", "is_busy", "down"),
+    [
+        ([("machine", "worker-1"), ("chain", "tron")], 4.0, False, set()),
+        ([("machine", "worker-1"), ("machine", "master-2"), ("chain", "tron")], 5.5, False, set()),
+        ([("management", "management")], 15.0, True, set()),
+        ([("management", "management")], 15.0, False, {"management"}),
+        ([("management", "management")], 40.0, True, {"management"}),
+        ([("machine", "worker-1"), ("chain", "solana")], 15.0, True, {"worker-1", "solana"}),
+    ],
+)
+def test_timeouts_of_the_observer_are_no_outage(
+    cluster: Topology,
+    keys: list[tuple[str, str]],
+    seconds: float,
+    is_busy: bool,
+    down: set[str],
+    tmp_path: Path,
+) -> None:
+    changes = dict.fromkeys(keys, time_out_until(FAULT_START_S + seconds))
+    samples = record_with_overrides(changes, omni_s=make_omni_delay(0.0))
+    overload = {"late_s": 0.0, "load": 9.5, "cores": 2}
+    reports = [ProbeSample("observer", "observer", at, at, "answered", overload) for at in range(0, 90, 5)]
+    samples = replace(merge_samples(list(samples.items), reports * is_busy, end=END_S), through_omni=True)
+    incident = load_recording(samples, cluster, tmp_path)
+    assert set(incident.to_frame()["component"]) == down
+    assert set(incident.outages().to_frame().query("verdict == 'down'").index) == down - {"worker-1"}

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import groupby
 from statistics import median
+from typing import NamedTuple
 
 from meshlab.incident.collect.observe.parts import TIMEOUT_THRESHOLD_S
 from meshlab.incident.collect.observe.readings import SLOW_WRITE_S, TOO_SLOW_KEY, list_probed_replicas
@@ -28,12 +29,17 @@ SLOW_OMNI_LATENCY_S = 1.0
 """Half the probe timeout (an estimate). Above this median latency, some probes will time out."""
 OMNI_WINDOW_S = 5.0
 """The window around a request in which Omni's latency is measured (an estimate)."""
+STALL_S, BUSY_STALL_S = 8.0, 20.0
+"""The longest stall of the observer or its network, and of one whose computer is overloaded (estimates)."""
+BUSY_WINDOW_S = 10.0
+"""The observer counts as overloaded this long before and after it has reported that."""
 
 
 def cross_check_samples(samples: WatchSamples, topology: Topology) -> WatchSamples:
     """Return the samples with misleading results removed or reclassified."""
     samples = _drop_startup_timeouts(samples)
     samples = _reclassify_omni_failures(samples, topology)
+    samples = _drop_own_timeouts(samples)
     samples = _reclassify_talos_only_outages(samples, topology)
     return _reclassify_foreign_etcd(samples)
 
@@ -59,6 +65,63 @@ def _drop_startup_timeouts(samples: WatchSamples) -> WatchSamples:
     return replace(
         samples, items=tuple(sample for sample in samples.items if id(sample) not in timed_out_ids)
     )
+
+
+class _Timeouts(NamedTuple):
+    """The consecutive timeouts of one probe, which was then answered again."""
+
+    probe: str
+    samples: list[ProbeSample]
+    start: float
+    end: float
+
+    def overlaps(self, other: _Timeouts) -> bool:
+        return other is not self and self.start < other.end and other.start < self.end
+
+
+def _drop_own_timeouts(samples: WatchSamples) -> WatchSamples:
+    """Drop the brief timeouts that the observer or its network explains.
+
+    Single probes get lost. Several machines do not fail together and recover within seconds, but they appear to if
+    the observer stalls. On an overloaded computer, Omni's probe is the first to time out. A single write or etcd
+    request that times out is kept, because an election does that too.
+    """
+    busy_times = _list_busy_times(samples)
+    brief = [
+        run
+        for run in _iter_timeouts(samples)
+        if run.end - run.start <= (BUSY_STALL_S if _was_busy(busy_times, run.start, run.end) else STALL_S)
+    ]
+    of_machines = [run for run in brief if run.probe == "machine"]
+    stalls = [run for run in of_machines if any(map(run.overlaps, of_machines))]
+
+    def is_own(run: _Timeouts) -> bool:
+        if len(run.samples) < MIN_CONSECUTIVE_SAMPLES and run.probe not in ("kubernetes-api", "etcd"):
+            return True
+        if run.probe == "management" and _was_busy(busy_times, run.start, run.end):
+            return True
+        return any(map(run.overlaps, stalls))
+
+    dropped = {id(sample) for run in filter(is_own, brief) for sample in run.samples}
+    return replace(samples, items=tuple(sample for sample in samples.items if id(sample) not in dropped))
+
+
+def _iter_timeouts(samples: WatchSamples) -> Iterator[_Timeouts]:
+    pending: dict[tuple[str, str], list[ProbeSample]] = {}
+    for sample in samples.items:
+        key = sample.probe, sample.component
+        if sample.outcome == "silent" and sample.latency > TIMEOUT_THRESHOLD_S:
+            pending.setdefault(key, []).append(sample)
+        elif sample.outcome != "no-path" and (run := pending.pop(key, None)) and sample.answered:
+            yield _Timeouts(sample.probe, run, run[0].sent_at, run[-1].received_at)
+
+
+def _list_busy_times(samples: WatchSamples) -> list[float]:
+    return [sample.received_at for sample in samples.items if sample.probe == "observer"]
+
+
+def _was_busy(busy_times: Sequence[float], start: float, end: float) -> bool:
+    return bisect_left(busy_times, start - BUSY_WINDOW_S) < bisect_left(busy_times, end + BUSY_WINDOW_S)
 
 
 def _reclassify_omni_failures(samples: WatchSamples, topology: Topology) -> WatchSamples:
@@ -107,6 +170,8 @@ def _reclassify_omni_failures(samples: WatchSamples, topology: Topology) -> Watc
     affected_ids = set(map(id, affected_samples))
     failure_times = sorted(sample.received_at for sample in affected_samples if not sample.answered)
 
+    busy_times = _list_busy_times(samples)
+
     def reclassify(sample: ProbeSample) -> ProbeSample:
         if id(sample) in affected_ids:
             return replace(sample, outcome="no-path", answer={}, error="Omni was unreachable or too slow")
@@ -114,6 +179,7 @@ def _reclassify_omni_failures(samples: WatchSamples, topology: Topology) -> Watc
             sample.probe == "management"
             and sample.answered
             and len(_find_nearby_indices(failure_times, sample)) >= len(response_times)
+            and not _was_busy(busy_times, sample.sent_at, sample.received_at)
         ):
             return replace(sample, answer={**sample.answer, TOO_SLOW_KEY: True})
         return sample

@@ -15,12 +15,10 @@ from meshlab.incident.impact.chains import map_services
 from meshlab.incident.impact.service import Impact
 from meshlab.incident.parse.shifts import format_value
 from meshlab.incident.rank.scenario import has_spec, has_topology
-from meshlab.incident.rank.simulation.explain import Explanation
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import MAX_ROWS, REPLAY, build_table
 from meshlab.incident.report.comparison import LABELS
 from meshlab.incident.report.episode.probes import list_probe_sections
-from meshlab.incident.report.episode.recorded import list_ranking_sections
 from meshlab.incident.report.episode.replay import CauseSimulation, NotSimulated
 from meshlab.incident.report.formatting import BUDGET, format_range, to_sentence
 from meshlab.incident.report.from_logs import content
@@ -57,14 +55,13 @@ def list_detail_sections(
     impacts: Sequence[Impact],
     simulation: CauseSimulation | NotSimulated,
     lanes: Sequence[Lane],
-    explanation: Explanation | None = None,
 ) -> tuple[Section, ...]:
     times = Times(summary)
     findings = numbered(summary)
     causes = content.causes(summary)
     is_cause_open = not list_confirmed(summary["ranking"])
     lists = {
-        "Other candidate causes": causes[1:] if is_cause_open and not explanation else [],
+        "Other candidate causes": causes[1:] if is_cause_open else [],
         "Unusual messages": content.messages(summary, shown=causes),
         "Changes": [
             *describe_trigger(summary),
@@ -89,7 +86,6 @@ def list_detail_sections(
             "Logged and predicted downtime", tuple(_compare_downtime(impacts, simulation)), anchor="downtime"
         ),
         *(list_probe_sections(incident.topology, recording) if recording else ()),
-        *(list_ranking_sections(explanation) if explanation and is_cause_open else ()),
         Section("Series that changed", _describe_shifts(summary)),
         Section("Findings over time", (_TIMELINE,) * any(lane.logged or lane.marks for lane in lanes)),
         Section("Findings", _list_findings(findings, times, changes=False)),

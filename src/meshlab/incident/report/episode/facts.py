@@ -14,10 +14,9 @@ from meshlab.incident.episodes.signs import describe_without_episode
 from meshlab.incident.impact.assessment import assess_impact
 from meshlab.incident.impact.service import Impact, format_requests
 from meshlab.incident.rank.scenario import has_spec, has_topology
-from meshlab.incident.rank.simulation.explain import Explanation
 from meshlab.incident.record import Incident
 from meshlab.incident.report.actions import Action, arrange_actions, list_advice_actions
-from meshlab.incident.report.blocks import RANKING, REPLAY
+from meshlab.incident.report.blocks import REPLAY
 from meshlab.incident.report.episode.details import list_detail_sections, select_plotted_replicas
 from meshlab.incident.report.episode.milestones import (
     find_impact_end,
@@ -27,13 +26,7 @@ from meshlab.incident.report.episode.milestones import (
     list_milestones,
     list_stated_milestones,
 )
-from meshlab.incident.report.episode.probes import list_near_misses
-from meshlab.incident.report.episode.recorded import (
-    conclude_from_ranking,
-    describe_ranking,
-    list_ranking_caveats,
-)
-from meshlab.incident.report.episode.recorded_actions import recommend_actions
+from meshlab.incident.report.episode.probes import list_near_misses, list_observer_caveats
 from meshlab.incident.report.episode.replay import (
     CauseSimulation,
     NotSimulated,
@@ -77,12 +70,8 @@ def collect_facts(
     incident: Incident,
     summary: Summary,
     simulation: CauseSimulation | NotSimulated | None = None,
-    explanation: Explanation | None = None,
 ) -> ReportFacts:
-    """Return the facts of a stored incident and its diagnosis. `simulation` is computed if it is not given.
-
-    `explanation` is the ranking of a recording without a statement; see `summarize_recording`.
-    """
+    """Return the facts of a stored incident and its diagnosis. `simulation` is computed if it is not given."""
     simulation = simulation or simulate_cause(incident, summary)
     episode = limit_to_episode(incident, summary)
     assessment = assess_impact(incident, summary)
@@ -90,7 +79,7 @@ def collect_facts(
     lanes = build_lanes(summary, list(numbered(summary).items()))
     times = Times(summary)
     start, end = period(summary, LOG_MARGIN_S)
-    conclusion = conclude_from_ranking(explanation) if explanation else _conclude(summary)
+    conclusion = _conclude(summary)
     recording = incident.recorded_timeline
     consequences = _list_consequences(episode, summary)
     milestones = list_milestones(incident, summary, impacts)
@@ -104,7 +93,7 @@ def collect_facts(
     clock = _make_clock(summary, milestones, onset)
     return ReportFacts(
         incident=episode,
-        name=incident.topology.name if is_stated or recording or has_spec(incident) else summary["name"],
+        name=incident.topology.name if is_stated or has_spec(incident) else summary["name"],
         subtitle=_describe_evidence(incident, summary),
         ranking={
             **summary["ranking"],
@@ -128,10 +117,10 @@ def collect_facts(
         format_time=lambda time: times(format_rfc3339(time)),
         cause_notes=(
             *_describe_cause(summary, consequences),
-            *(list_ranking_caveats(recording, explanation) if recording and explanation else ()),
+            *(list_observer_caveats(incident.topology, recording) if recording else ()),
         ),
         replay_check=simulation.check,
-        actions=list_actions(incident, summary, simulation, explanation),
+        actions=list_actions(incident, summary, simulation),
         counterfactuals=simulation.tried,
         counterfactual_notes=replayed.counterfactual_notes if replayed else "",
         lessons=tuple(
@@ -139,16 +128,13 @@ def collect_facts(
             if recording
             else _list_lessons(episode, consequences)
         ),
-        details=list_detail_sections(incident, summary, impacts, simulation, lanes, explanation),
+        details=list_detail_sections(incident, summary, impacts, simulation, lanes),
         log_rows=tuple(
             row
             for row in incident.rows
             if row.dated and start <= row.time <= end and row.kind not in ("command", "sample")
         ),
-        simulations={
-            **({RANKING: describe_ranking(explanation)} if explanation else {}),
-            **(replayed.descriptions if replayed else {}),
-        },
+        simulations=replayed.descriptions if replayed else {},
         comparison=replayed.comparison if replayed else None,
         lanes=lanes,
         replicas=select_plotted_replicas(summary),
@@ -167,7 +153,6 @@ def list_actions(
     incident: Incident,
     summary: Summary,
     simulation: CauseSimulation | NotSimulated,
-    explanation: Explanation | None = None,
 ) -> tuple[Action, ...]:
     """Return the advice for the first cause, then the changes that saved downtime in its simulation."""
     trigger = get_trigger(summary)
@@ -178,11 +163,7 @@ def list_actions(
     ):
         text = f"undo the {trigger['action']} of {trigger['object']}"
         undo = [Action("now", text, "it is the likely trigger", tuple(trigger["proof"]), (trigger["undo"],))]
-    advice: Sequence[Action]
-    if explanation:
-        advice = recommend_actions(incident, explanation, summary["ranking"])
-    else:
-        advice = list_advice_actions(summary["ranking"], is_resolved=bool(selected(summary).get("resolved")))
+    advice = list_advice_actions(summary["ranking"], is_resolved=bool(selected(summary).get("resolved")))
     advice = [*advice, *_list_suggested_advice(summary)]
     preventive = list_preventive_actions(simulation.tried or ())
     if list_outages(summary):

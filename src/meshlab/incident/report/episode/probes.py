@@ -7,31 +7,38 @@ from collections.abc import Iterable, Iterator
 from meshlab.base.reporting.blocks import Section, Statement
 from meshlab.base.units import humanize_duration
 from meshlab.incident.collect.observe.margin import QuorumMargin, compute_quorum_margins
-from meshlab.incident.collect.observe.timeline_builder import SPARE_VOTERS_SERIES
+from meshlab.incident.collect.observe.timeline_builder import SPARE_VOTERS_SERIES, get_overload_notes
 from meshlab.incident.detect.formatting import format_count
-from meshlab.incident.rank.simulation.window import BLIP_S
+from meshlab.incident.detect.observations import BLIP_S
 from meshlab.incident.report.blocks import build_table
-from meshlab.incident.report.formatting import format_recording_time, format_uncertainty
+from meshlab.incident.report.formatting import format_recording_time, format_uncertainty, to_sentence
 from meshlab.model import Interval, State, Timeline, Topology
+
+ALL_SILENT = (
+    "No machine responded, which also happens when the observer is disconnected. Check from elsewhere."
+)
+BEHIND_OMNI = "The machines could not be probed while Omni failed, so a machine fault is not ruled out."
 
 
 def list_probe_sections(topology: Topology, recording: Timeline) -> tuple[Section, ...]:
     return _tabulate_state_changes(recording), _tabulate_margins(topology, recording)
 
 
-def list_unhealthy_at_end(observed: Timeline) -> list[Interval]:
-    """Return the last interval of each component that was still unhealthy when the recording ended."""
-    histories = [intervals for name in observed.components if (intervals := observed.get_intervals(name))]
-    unhealthy = [
-        history[-1]
-        for history in histories
-        if history[-1].state is not State.UP
-        and (history[-1].length > BLIP_S or all(interval.state is not State.UP for interval in history[-2:]))
-    ]
-    # A path that drops large packets affects no service. A changed boot id stays changed, and is no fault.
-    last_parts = {interval.component: interval for interval in observed.parts}.values()
-    lasting = (part for part in last_parts if part.end >= observed.horizon and part.length > BLIP_S)
-    return unhealthy or [part for part in lasting if part.state not in (State.UP, State.BOOTING)]
+def list_observer_caveats(topology: Topology, recording: Timeline) -> Iterator[Statement]:
+    """Yield whatever may have misled the observer, or kept it from seeing a fault."""
+
+    def get_machine_states(interval: Interval) -> set[State | None]:
+        middle = (interval.start + interval.end) / 2
+        return {recording.state_at(machine.name, middle) for machine in topology.machines}
+
+    lasting = [one for one in recording.intervals if one.state is not State.UP and one.length > BLIP_S]
+    if silent := [one for one in lasting if get_machine_states(one) == {State.UNREACHABLE}]:
+        yield Statement(ALL_SILENT, cite_first_samples(silent[:1]))
+    if hidden := [
+        one for one in lasting if one.component == "management" and None in get_machine_states(one)
+    ]:
+        yield Statement(BEHIND_OMNI, cite_first_samples(hidden[:1]))
+    yield from (Statement(to_sentence(note)) for note in get_overload_notes(recording))
 
 
 def cite_first_samples(intervals: Iterable[Interval]) -> tuple[str, ...]:

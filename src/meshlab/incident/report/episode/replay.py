@@ -25,7 +25,6 @@ from meshlab.incident.rank.scenario import (
     has_spec,
     has_topology,
 )
-from meshlab.incident.rank.simulation.replay import OBSERVED_REPLICATES, predict_probed_states
 from meshlab.incident.rank.stated import (
     build_stated_scenario,
     describe_faults,
@@ -45,6 +44,7 @@ from meshlab.incident.report.from_logs.summary import (
     seconds,
     selected,
 )
+from meshlab.incident.report.probed_states import predict_probed_states
 from meshlab.incident.report.replay_check import ReplayCheck
 from meshlab.incident.store.topology import collect_assumptions
 from meshlab.model import State, Topology
@@ -382,23 +382,7 @@ def simulate_setup(
         parameters=parameters,
         fail_not_ready=False,
     )
-    return check_prediction(incident, summary, setup, prediction, parameters)
-
-
-def check_prediction(
-    incident: Incident,
-    summary: Summary,
-    setup: FindingScenario,
-    prediction: Prediction,
-    parameters: Parameters | None,
-) -> CauseSimulation:
-    """Compare the `prediction` for a scenario, which was simulated with `parameters`, with the evidence."""
-    topology, _ = prepare_simulator(incident, summary)
-    probed = (
-        predict_probed_states(topology, setup.scenario, parameters, OBSERVED_REPLICATES, prediction.seed)
-        if incident.samples
-        else []
-    )
+    probed = predict_probed_states(topology, setup.scenario, parameters, seed) if incident.samples else []
     impact = assess_impact(incident, summary)
     comparison = compare(topology, summary, impact, prediction, setup.zero, probed)
     comparison = replace(comparison, has_packet_loss=any(fault.loss for fault in setup.scenario.faults))
@@ -407,7 +391,7 @@ def check_prediction(
         topology,
         setup.scenario,
         parameters,
-        seed=prediction.seed,
+        seed=seed,
         responded=_find_response(limit_to_episode(incident, summary), setup),
         was_full=counterfactuals.shows_full_disk(incident.rows),
         shared=setup.shared,
@@ -415,7 +399,7 @@ def check_prediction(
             one.service for one in impact.services if one.requests and one.requests.lacks_server_errors
         ],
     )
-    assumptions = {} if has_spec(incident) or incident.samples else collect_assumptions(topology)
+    assumptions = {} if has_spec(incident) else collect_assumptions(topology)
     return CauseSimulation(
         setup,
         comparison,

@@ -1,15 +1,16 @@
-"""Tests of ranking causes from a recording and logs together."""
+"""The rules rank the causes of a recording from its probes and its logs together."""
 
 from __future__ import annotations
 
 import json
-from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import pytest
+from simulated_recordings import simulate_recording
 
+import meshlab
 from fakes.probe_samples import (
     FAULT_START_S,
     IDS,
@@ -22,23 +23,13 @@ from fakes.probe_samples import (
     write_recording,
 )
 from meshlab.incident.advise.condition import advise_on_condition, infer_condition_from_recording
-from meshlab.incident.advise.recorded_causes import serialize_explanation
-from meshlab.incident.cases import list_ranking_entries
-from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.observe.margin import compute_quorum_margins
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
-from meshlab.incident.pipeline import analyse_files, analyse_recording, read_incident
-from meshlab.incident.post_mortem import post_mortem
-from meshlab.incident.rank.combined import _merge_duplicates, explain_incident
-from meshlab.incident.record import Incident
-from meshlab.incident.report.episode.recorded_actions import recommend_actions
-from meshlab.incident.report.markdown import markdown
+from meshlab.incident.pipeline import analyse_files, analyse_recording
 from meshlab.incident.report.quotes import CHANGED, read_quotes
 from meshlab.incident.store.events import iter_events
 from meshlab.model import InputError, Topology
-from support.sample_incidents import build_incident_from_samples
-
-pytestmark = pytest.mark.usefixtures("shared_simulations")
+from support.sample_incidents import get_first_cause, load_recording
 
 EPOCH = 1_790_000_000.0
 INSTANCE = "i-0123456789abcdef0"
@@ -66,17 +57,6 @@ def make_asg_termination(time: float, address: str = "10.20.2.11") -> dict[str, 
     }
     table = f"InstanceId            PrivateIpAddress  Name\n{INSTANCE}   {address}        -\n"
     return {"cloudtrail.jsonl": json.dumps(call) + "\n", "instances.txt": table}
-
-
-def rank_causes(incident: Incident) -> dict[str, Any]:
-    ranking = serialize_explanation(explain_incident(incident), incident.timeline, incident.topology)
-    probabilities = (
-        *(cause["probability"] for cause in ranking["causes"]),
-        ranking["none_of_these"],
-        ranking["nothing_failed"],
-    )
-    assert sum(probabilities) == pytest.approx(1.0)
-    return ranking
 
 
 def test_samples_are_stored_as_events(tmp_path: Path, cluster: Topology) -> None:
@@ -112,27 +92,16 @@ def test_timeline_entries_have_bounds_and_evidence(cluster: Topology) -> None:
 
 
 def test_log_added_later_explains_machine_loss(tmp_path: Path, cluster: Topology) -> None:
-    folder = write_recording(record_with_overrides(MACHINE_LOST), tmp_path)
-    assert (
-        rank_causes(analyse_recording(folder, cluster, notes="paged"))["causes"][0]["kind"] == "machine-lost"
-    )
+    before = load_recording(record_with_overrides(MACHINE_LOST), cluster, tmp_path)
+    assert before.title == "Ongoing: master-2 is down, for 1 min 10 s."
     for name, text in (make_asg_termination(FAULT_START_S - 40) | {"photo.png": 50 * "\x01\x02"}).items():
-        (folder / "logs" / name).write_text(text)
+        (tmp_path / "logs" / name).write_text(text)
 
-    result = post_mortem(folder, replicates=20)
+    incident = meshlab.load_incident(tmp_path)
 
-    first = result.to_dict()["causes"][0]
-    assert (first["kind"], first["components"]) == ("terminated-by-asg", ["master-2"])
-    assert first["chain"][1] == {
-        "kind": "machine-lost",
-        "components": ["master-2"],
-        "caused_by": "terminated-by-asg",
-    }
-    assert {entry["file"] for entry in first["for"]} >= {"logs/cloudtrail.jsonl", "samples.jsonl"}
-    assert result.incident.notes == "paged" and "logs/photo.png" in result.incident.not_collected[0]
-    assert result.incident.timeline.begins == pytest.approx(-20.0, abs=2.0)
-    assert FAULTS["terminated-by-asg"].describe("master-2") in result.report.facts.conclusion.text
-    assert "(sources/logs/cloudtrail.jsonl" in markdown(result.report, at=folder)
+    assert get_first_cause(incident) == ("terminated-by-asg", ["master-2"])
+    assert set(incident.logs(cause=1)["file"]) >= {"logs/cloudtrail.jsonl", "samples.jsonl"}
+    assert any("logs/photo.png" in note for note in incident.notes)
 
 
 @pytest.mark.parametrize(
@@ -141,32 +110,8 @@ def test_log_added_later_explains_machine_loss(tmp_path: Path, cluster: Topology
 def test_log_of_other_time_or_machine_is_not_the_reason(
     tmp_path: Path, cluster: Topology, lines: dict[str, str]
 ) -> None:
-    first = rank_causes(
-        analyse_recording(write_recording(record_with_overrides(MACHINE_LOST), tmp_path, lines), cluster)
-    )["causes"][0]
-    assert (first["kind"], first["components"]) == ("machine-lost", ["master-2"])
-
-
-@pytest.mark.parametrize(
-    ("pod", "kinds"), [("ethereum-0", ["no-place", "process-lost"]), ("tron-0", ["process-lost"])]
-)
-def test_pod_event_explains_loss_of_its_workload(
-    tmp_path: Path, cluster: Topology, pod: str, kinds: list[str]
-) -> None:
-    event = {
-        "kind": "Event",
-        "apiVersion": "v1",
-        "metadata": {"name": f"{pod}.1"},
-        "involvedObject": {"kind": "Pod", "name": pod},
-        "reason": "FailedScheduling",
-        "message": "0/6 nodes are available: 1 node(s) were unschedulable",
-        "lastTimestamp": format_timestamp(FAULT_START_S + 1),
-    }
-    lost = record_with_overrides({("chain", "ethereum"): REFUSED})
-    ranking = rank_causes(
-        analyse_recording(write_recording(lost, tmp_path, {"events.json": json.dumps(event) + "\n"}), cluster)
-    )
-    assert ranking["causes"][0]["kinds"] == kinds
+    incident = load_recording(record_with_overrides(MACHINE_LOST), cluster, tmp_path, lines)
+    assert get_first_cause(incident) == ("machine-lost", ["master-2"])
 
 
 def test_wiped_disk_explains_restart(tmp_path: Path, cluster: Topology) -> None:
@@ -187,12 +132,8 @@ def test_wiped_disk_explains_restart(tmp_path: Path, cluster: Topology) -> None:
         key: lambda time, then=after_reboot.get(key[0], {}): TIMED_OUT if time < recovered_at else then
         for key in MACHINE_LOST
     }
-    ranking = rank_causes(
-        analyse_recording(
-            write_recording(record_with_overrides(changes), tmp_path, {"etcd-master-1.log": log}), cluster
-        )
-    )
-    assert ranking["causes"][0]["kinds"] == ["diskless", "machine-restarted"]
+    incident = load_recording(record_with_overrides(changes), cluster, tmp_path, {"etcd-master-1.log": log})
+    assert get_first_cause(incident) == ("diskless", ["master-2"])
 
 
 def test_omni_machine_log_explains_loss(tmp_path: Path, cluster: Topology) -> None:
@@ -209,11 +150,11 @@ def test_omni_machine_log_explains_loss(tmp_path: Path, cluster: Topology) -> No
     (folder / "logs/omni/machine-logs").mkdir(parents=True)
     for name, record in ((f"machine-logs/{uuid}.log", panic), ("machines.json", status)):
         (folder / "logs/omni" / name).write_text(json.dumps(record) + "\n")
-    first = rank_causes(analyse_recording(folder, cluster))["causes"][0]
-    assert (first["kinds"], first["components"]) == (["kernel-failed", "machine-lost"], ["master-2"])
+    analyse_recording(folder, cluster)
+    assert get_first_cause(meshlab.load_incident(folder)) == ("kernel-failed", ["master-2"])
 
 
-def test_log_identifies_fault_that_is_not_simulated(tmp_path: Path, cluster: Topology) -> None:
+def test_log_explains_what_the_probes_cannot(tmp_path: Path, cluster: Topology) -> None:
     api_down = record_with_overrides({("kubernetes-api", "kubernetes-api"): REFUSED})
     error = (
         "x509: certificate has expired or is not yet valid: "
@@ -229,25 +170,17 @@ def test_log_identifies_fault_that_is_not_simulated(tmp_path: Path, cluster: Top
         for time in (FAULT_START_S + 1, 50.0, 88.0)
     )
     logs = {"etcd-master-1.log": "".join(json.dumps(entry) + "\n" for entry in records)}
-    assert rank_causes(build_incident_from_samples(api_down, cluster, "night"))["none_of_these"] > 0.5
-
-    ranking = rank_causes(analyse_recording(write_recording(api_down, tmp_path, logs), cluster))
-
-    assert ranking["causes"][0]["kind"] == "certificate" and ranking["advice"]
-    assert 0.02 < ranking["none_of_these"] < ranking["causes"][0]["probability"]
+    assert "cause unknown" in load_recording(api_down, cluster, tmp_path / "probes").title
+    assert get_first_cause(load_recording(api_down, cluster, tmp_path / "both", logs))[0] == "certificate"
 
 
-@pytest.mark.parametrize(("time", "first"), [(40.0, "audit-blocked"), (-600.0, "nothing")])
+@pytest.mark.parametrize(("time", "first"), [(40.0, "audit-blocked"), (-600.0, "")])
 def test_invisible_fault_counts_only_during_recording(
     tmp_path: Path, cluster: Topology, time: float, first: str
 ) -> None:
     log = f"{format_timestamp(time)[:-1]}.000Z [ERROR] core: failed to audit request: path=kv/data/app\n"
-    ranking = rank_causes(
-        analyse_recording(
-            write_recording(record_with_overrides({}), tmp_path, {"vault-master-1.log": log}), cluster
-        )
-    )
-    assert list_ranking_entries(ranking)[0]["kind"] == first
+    incident = load_recording(record_with_overrides({}), cluster, tmp_path, {"vault-master-1.log": log})
+    assert get_first_cause(incident)[0] == first
 
 
 def test_recording_merges_with_other_files(tmp_path: Path, cluster: Topology) -> None:
@@ -260,7 +193,7 @@ def test_recording_merges_with_other_files(tmp_path: Path, cluster: Topology) ->
 
     analyse_files([recording, logs], tmp_path / "both")
 
-    assert rank_causes(read_incident(tmp_path / "both"))["causes"][0]["kind"] == "terminated-by-asg"
+    assert get_first_cause(meshlab.load_incident(tmp_path / "both"))[0] == "terminated-by-asg"
     without_spec = analyse_files([recording / "samples.jsonl"], tmp_path / "alone").incident
     assert without_spec.recorded_timeline is None and "--spec" in without_spec.not_collected[0]
 
@@ -307,13 +240,11 @@ STALLED_CHAIN = {("chain", "tron"): lambda time: {"healthy": False, "syncing": T
     ],
 )
 def test_fault_shown_by_probe_response_ranks_first(
-    cluster: Topology, changes: ResponseOverrides, kind: str, components: list[str]
+    cluster: Topology, changes: ResponseOverrides, kind: str, components: list[str], tmp_path: Path
 ) -> None:
-    first = rank_causes(build_incident_from_samples(record_with_overrides(changes), cluster, "night"))[
-        "causes"
-    ][0]
-    assert (first["kind"], first["components"], first["alike"]) == (kind, components, [])
-    assert first["for"][0]["file"] == "samples.jsonl"
+    incident = load_recording(record_with_overrides(changes), cluster, tmp_path)
+    assert get_first_cause(incident) == (kind, components)
+    assert incident.causes().loc[1, "evidence"].startswith("samples.jsonl")
 
 
 @pytest.mark.parametrize(
@@ -343,27 +274,6 @@ def test_second_lost_member_starts_new_interval(cluster: Topology) -> None:
     assert etcd.now.serving and not etcd.actions
 
 
-@pytest.mark.parametrize(("then_s", "in_recording"), [(-800.0, False), (30.0, True)])
-def test_undated_panic_precedes_following_lines(
-    cluster: Topology, tmp_path: Path, then_s: float, in_recording: bool
-) -> None:
-    def make_election_line(time: float, term: int) -> str:
-        return json.dumps(
-            {"level": "info", "ts": format_timestamp(time), "msg": f"ab became leader at term {term}"}
-        )
-
-    panic = (
-        "panic: tocommit(90) is out of range [lastIndex(7)]. Was the raft log corrupted, truncated, or lost?"
-    )
-    log = "\n".join((make_election_line(-900.0, 1), panic, make_election_line(then_s, 2), ""))
-    ranking = rank_causes(
-        analyse_recording(
-            write_recording(record_with_overrides({}), tmp_path, {"etcd-master-3.log": log}), cluster
-        )
-    )
-    assert any(cause["kind"] == "lost-log" for cause in ranking["causes"]) is in_recording
-
-
 def test_rejected_certificate_outranks_plain_exit(cluster: Topology, tmp_path: Path) -> None:
     record = {
         "level": "warn",
@@ -375,43 +285,37 @@ def test_rejected_certificate_outranks_plain_exit(cluster: Topology, tmp_path: P
         for offset_s in range(2, 30, 3)
     )
     samples = record_with_overrides({("etcd", "master-3"): REFUSED})
-    first = rank_causes(
-        analyse_recording(write_recording(samples, tmp_path, {"etcd-master-3.log": log}), cluster)
-    )["causes"][0]
-    assert (first["kind"], first["components"]) == ("certificate-shown", ["master-3"])
+    incident = load_recording(samples, cluster, tmp_path, {"etcd-master-3.log": log})
+    assert get_first_cause(incident) == ("certificate-shown", ["master-3"])
 
 
-@pytest.mark.parametrize(("silent_s", "lost"), [(2.9, False), (10.0, True)])
-def test_brief_timeouts_at_end_advise_probing_again(cluster: Topology, silent_s: float, lost: bool) -> None:
-    since = record_with_overrides({}).horizon - silent_s
-    late = {
-        (probe, name): lambda time: TIMED_OUT if time > since else {}
-        for probe, _ in MACHINE_LOST
-        for name in MASTERS[:2]
-    }
-    incident = build_incident_from_samples(record_with_overrides(late), cluster, "night")
-    texts = [
-        action.text
-        for action in recommend_actions(incident, explain_incident(incident))
-        if action.kind in ("now", "wake")
-    ]
-    assert ("bring back or replace master-1, master-2" in texts) is lost
-    assert (texts == ["probe master-1, master-2 again before restarting or draining any node"]) is not lost
+SIMULATED_FAULTS = {
+    "fail: master-1": ("machine-lost", ["master-1"]),
+    "fail: worker-1": ("machine-lost", ["worker-1"]),
+    "fail: kubelet, machine: worker-1": ("kubelet-away", ["worker-1"]),
+    "fill: etcd": ("nospace", ["etcd"]),
+    "seal: vault, machine: master-2": ("sealed", ["master-2"]),
+    "remove: etcd, machine: master-3": ("removed-alive", ["master-3"]),
+    "lose-disk: worker-1": ("disk-lost", ["worker-1"]),
+}
+SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in range(1, 10))]
 
 
-def test_logged_and_simulated_cause_are_merged(cluster: Topology, tmp_path: Path) -> None:
-    explanation = explain_incident(
-        analyse_recording(
-            write_recording(
-                record_with_overrides(MACHINE_LOST), tmp_path, make_asg_termination(FAULT_START_S - 40)
-            ),
-            cluster,
-        )
-    )
-    lost = replace(explanation.best, probability=0.25)
-    reason = explanation.best.logged_cause
-    assert reason is not None
-    less, more = (replace(reason, probability=share) for share in (0.125, 0.5))
-    other = replace(more, proof=("another.log:1",))
-    assert _merge_duplicates([lost], [less, other]) == ([replace(lost, probability=0.375)], [other])
-    assert _merge_duplicates([lost], [more]) == ([], [replace(more, probability=0.75)])
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("fault", SIMULATED_FAULTS)
+def test_fault_that_the_probes_show_is_named(
+    cluster: Topology, fault: str, seed: int, tmp_path: Path
+) -> None:
+    incident = load_recording(simulate_recording(cluster, fault, seed), cluster, tmp_path)
+    assert get_first_cause(incident) == SIMULATED_FAULTS[fault]
+    assert incident.ongoing
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("fault", ["fail: omni", "fail: kubernetes-api", "stall-disk: master-1"])
+def test_fault_without_a_rule_is_not_guessed(
+    cluster: Topology, fault: str, seed: int, tmp_path: Path
+) -> None:
+    incident = load_recording(simulate_recording(cluster, fault, seed), cluster, tmp_path)
+    assert "cause unknown" in incident.title
+    assert incident.scenario is None
