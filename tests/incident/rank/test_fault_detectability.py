@@ -16,9 +16,6 @@ from meshlab.live import yaml_text
 EXAMPLES = yaml_text.load(Path(__file__).with_name("named.yaml").read_text(encoding="utf-8"))
 FROM_PROBES = {"talos-away", "kubelet-away", "disk-lost", "learner-stuck", "removed-alive"}
 FROM_PROBES |= {"machine-lost", "machine-restarted"}
-    *("talos-away", "kubelet-away", "disk-lost", "learner-stuck", "removed-alive"),
-    *("machine-lost", "machine-restarted"),
-}
 """Diagnosed from probe responses; see test_recordings.py and tests/incident/collect/observe."""
 FROM_DETECTORS = {
     *(
