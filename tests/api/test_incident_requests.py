@@ -91,18 +91,15 @@ MEASUREMENTS = {
         {f"sum(rate({name}[5m]))": get for name, get in zip(COUNTERS, (successes, errors), strict=True)},
         "",
     ),
-    "nginx creates a series at its first error": (
-        {
-            'nginx_ingress_controller_requests{host="ethereum.example.com",status="200"}': count(successes),
-            'nginx_ingress_controller_requests{host="ethereum.example.com",status="404"}': count(lambda _: 0),
-            'nginx_ingress_controller_requests{host="ethereum.example.com",status="502"}': lambda minute: (
-                count(errors)(minute) - 5000 or ""
-            ),
-        },
-        "",
-    ),
     "stated rates": ({"calls": lambda _: 100, "errors": errors}, BOTH),
-    "stated counters": ({"calls": count(lambda _: 100, 50), "errors": count(errors, 50)}, BOTH),
+    "columns by status": (
+        {"200": lambda n: f"{successes(n)} req/s", "502": lambda n: f"{errors(n)} req/s"},
+        state("{total: [200, 502], failed: 502}"),
+    ),
+    "increases": (
+        {"increase(calls[5m])": lambda _: 30_000, "increase(errors[5m])": lambda n: 300 * errors(n)},
+        state("{total: 'increase(calls[5m])', failed: 'increase(errors[5m])'}"),
+    ),
     "stated selectors": (
         {'rpc_total{result="ok"}': count(successes), 'rpc_total{result="error"}': count(errors)},
         state("""{total: rpc_total, failed: 'rpc_total{result!~"ok|cached"}'}"""),
@@ -187,6 +184,9 @@ def test_series_can_be_named_after_the_evidence_is_saved(cluster, tmp_path):
         state("{total: calls, failed: 'errors{code=5}'}"),
         state("""{total: calls, failed: 'errors{code=~"("}'}"""),
         state("{success: calls}"),
+        state("{total: calls, failed: errors, kind: gauge}"),
+        state("{total: calls, failed: errors, kind: counter}"),
+        state("{total: errors, failed: calls, kind: rate}"),
         BOTH.replace("ethereum", "etherum"),
         "files:\n  grafana.csv: {timezone: Europe/Bern}\n",
         "faults:\n  - {at: '09:30', fail: worker-2, shared-cause: [a]}\n",
@@ -326,6 +326,81 @@ def test_chance_pause_does_not_split_failing_probes(load):
         return int(minute % 5 > 0 or 45 < minute < 70)
 
     assert len(assess(load({'probe_success{service="ethereum"}': probe})).failures) == 1
+
+
+RISING = {"calls": lambda minute: 1000 + 4 * minute, "errors": lambda minute: 10 * errors(minute)}
+
+
+def test_rising_rate_is_not_taken_for_a_counter(load):
+    with pytest.raises(InputError, match="calls can be a rate or a counter"):
+        load(RISING, BOTH)
+    incident = load(RISING, state("{total: calls, failed: errors, kind: rate}"))
+    assert measure(incident)["failed_requests"] == pytest.approx(10 * FAILED)
+    assert "kind: rate" in repr(incident.statement())
+
+
+def test_stored_statement_without_a_kind_opens_and_asks(load, tmp_path):
+    folder = load(RISING).save(tmp_path / "stored")
+    (folder / "statement.yaml").write_text(f"meshlab: v1\n{PERIOD}{BOTH}")
+    outages = meshlab.load_incident(folder).outages()
+    assert math.isnan(outages.to_frame().loc["ethereum", "failed_requests"])
+    assert any("kind: rate" in note for note in outages.notes)
+
+
+def test_two_files_with_the_same_columns_are_not_mixed(load, tmp_path, cluster):
+    load({"calls": lambda _: 100, "errors": errors}, BOTH)
+    other = (tmp_path / "grafana.csv").read_text().replace(",100,", ",700,")
+    (tmp_path / "solana.csv").write_text(other)
+    with pytest.raises(InputError, match="calls has different values"):
+        meshlab.load_incident(tmp_path, cluster)
+
+
+def test_counter_that_appears_with_all_its_errors_counts_from_zero(load):
+    name = 'nginx_ingress_controller_requests{{host="ethereum.example.com",instance="{}",status="{}"}}'.format
+    columns = {
+        name("a", 200): count(lambda _: 10),
+        name("a", 502): lambda minute: 30_000 if minute > 30 else "",
+        name("found-later", 502): lambda minute: 900_000 if minute > 50 else "",
+    }
+    assert measure(load(columns))["failed_requests"] == 30_000
+
+
+def test_gap_in_the_counters_keeps_the_count_and_leaves_the_end_unknown(load):
+    columns = {name: lambda n, get=get: "" if 35 < n < 100 else get(n) for name, get in COUNTERS.items()}
+    impact = assess(load(HEIGHTS | columns))
+    assert (impact.failed_requests, impact.failing_s) == (pytest.approx(FAILED), 300)
+    assert impact.gaps == ((START + 35 * 60, START + 100 * 60),)
+    assert impact.is_end_unknown and not impact.is_ongoing
+
+
+def test_failures_within_a_gap_are_counted(load):
+    columns = {name: lambda n, get=get: "" if 20 < n < 100 else get(n) for name, get in COUNTERS.items()}
+    row = measure(load(HEIGHTS | columns))
+    assert (row["verdict"], row["failed_requests"]) == ("degraded", pytest.approx(FAILED))
+    assert math.isnan(row["observed_s"])
+
+
+def test_answers_of_stalled_replicas_are_stale(load):
+    stalled = dict.fromkeys(HEIGHTS, lambda minute: height(30 if 30 < minute < 110 else minute))
+    impact = assess(load(stalled | counters(lambda _: 0)))
+    assert (impact.verdict, impact.failed_requests, impact.disagreements) == ("down", 0, ())
+    assert (impact.stale_s, impact.stale_requests) == pytest.approx((4800, 480_000), rel=0.02)
+
+
+@pytest.mark.parametrize(
+    ("rate", "probes", "lost"),
+    [
+        (lambda minute: 3 if 30 < minute <= 75 else 1000, {}, 45 * 60 * 997),
+        (lambda minute: 0 if minute > 30 else 1000, {}, 90 * 60 * 1000),
+        (lambda minute: 3 if 30 < minute <= 75 else 1000, {'probe_success{job="ethereum"}': lambda _: 1}, 0),
+        (lambda minute: 5000 if minute <= 75 else 1000, {}, 0),
+        (lambda minute: 1000 if minute % 10 < 6 else 10, {}, 0),
+    ],
+    ids=["returns", "ceases", "probes succeed", "end of a surge", "batches"],
+)
+def test_traffic_that_never_arrives_is_an_outage(load, rate, probes, lost):
+    impact = assess(load(probes | dict(zip(COUNTERS, (count(rate), lambda _: 0), strict=True))))
+    assert (impact.verdict, impact.lost_requests) == ("down" if lost else "served", pytest.approx(lost))
 
 
 def test_screen_shows_stated_series_and_does_not_call_their_file_unread(load):

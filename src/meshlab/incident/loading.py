@@ -25,6 +25,7 @@ from meshlab.incident.edits.storage import (
     stage_edits,
 )
 from meshlab.incident.episodes.selection import select
+from meshlab.incident.impact.assessment import require_clear_series
 from meshlab.incident.pipeline import (
     analyse_files,
     has_outdated_zones,
@@ -90,6 +91,9 @@ def open_incident(
             name = stored_incident.name
             options = get_stored_options(stored_incident) | options
     analysis = analyse_files([*paths, *statements], folder, name=name, progress=progress, at=at, **options)
+    # A stored incident must open. Its results ask the same question in a note.
+    if statements or not any(map(is_incident_folder, paths)):
+        require_clear_series(analysis.incident, analysis.summary)
     return analysis.incident, analysis.to_dict()
 
 

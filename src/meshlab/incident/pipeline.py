@@ -92,13 +92,14 @@ from meshlab.incident.record import (
     read_stored_settings,
 )
 from meshlab.incident.series.origins import trace_shifts
-from meshlab.incident.store.documents import TABLE_FORMAT
+from meshlab.incident.store.documents import TABLE_FORMAT, are_zones_outdated
 from meshlab.incident.store.events import iter_evidence_rows
 from meshlab.incident.store.folder import (
     check_destination,
     commit_analysis,
     describe_consent,
     inherit_notes,
+    list_regular_files,
     replace_copies,
 )
 from meshlab.incident.store.ingest import (
@@ -318,7 +319,8 @@ def has_outdated_zones(folder: Path) -> bool:
     if not (is_analysed and is_statement(folder / STATEMENT_FILE)):
         return False
     applied = get_applied_zones(get_metadata(read_incident_header(folder)))
-    return applied != read_statement(folder / STATEMENT_FILE).file_zones
+    stated = read_statement(folder / STATEMENT_FILE).file_zones
+    return are_zones_outdated(applied, stated, list_regular_files(folder / SOURCES))
 
 
 def analyse_recording(

@@ -144,7 +144,7 @@ def test_downtime_excludes_overlap_and_uncertainty() -> None:
 
 def test_a_lower_bound_is_not_rounded_up() -> None:
     tron = get_impacts(make_incident(make_finding("bad-block", "tron", 0, 39_230)))["tron"]
-    assert tron.text.endswith(" 10.8 h") and tron.share.endswith(" 1,500 %")
+    assert tron.text.endswith(" 10 h 53 min") and tron.share.endswith(" 1,500 %")
 
 
 def test_etcd_is_down_only_while_two_voters_are() -> None:

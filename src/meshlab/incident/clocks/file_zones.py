@@ -13,6 +13,8 @@ _POD_LOG_PATTERN = re.compile(
     rf"(?<![a-z\d])(?:{'|'.join(CHAINS)}|vault)(?:-[a-z]+)*(?:-\d\d?){{1,2}}(?!-?\d)"
 )
 """A pod of the StatefulSets that meshlab deploys, as in ``ethereum-1-0-geth.log``."""
+TABLES = ""
+"""The name under which the stated zones have the statement's own, for the tables that have no other."""
 
 
 @dataclass(frozen=True)
@@ -22,9 +24,13 @@ class FileZones:
     default: str = ""
     stated: Mapping[str, str] = field(default_factory=dict)
 
+    @property
+    def of_tables(self) -> str:
+        return self.stated.get(TABLES, "")
+
     def find_stated(self, file: str) -> str:
         """Return the zone that the statement gives a file, or an empty string. The closest name wins."""
-        names = [name for name in self.stated if _names_file(name, file)]
+        names = [name for name in self.stated if name != TABLES and _names_file(name, file)]
         names.sort(key=lambda name: (name == file, _is_same_file(name, file), len(name)))
         return self.stated[names[-1]] if names else ""
 
@@ -37,7 +43,7 @@ class FileZones:
         return [
             f"The statement gives a time zone for {name}, but the evidence has no such file."
             for name in self.stated
-            if files and not any(_names_file(name, file) for file in files)
+            if name != TABLES and files and not any(_names_file(name, file) for file in files)
         ]
 
 

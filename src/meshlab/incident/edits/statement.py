@@ -17,6 +17,7 @@ from typing import Any
 from meshlab.base.formats import check_format
 from meshlab.base.messages.suggestions import suggest_names
 from meshlab.base.parsing import YAML_LIMITS, parse_yaml, read_text
+from meshlab.incident.clocks.file_zones import TABLES
 from meshlab.incident.clocks.zones import get_tzinfo, parse_zone
 from meshlab.incident.collect.files.store import STATEMENT_FILE
 from meshlab.incident.edits.citations import mask_conversation
@@ -250,6 +251,8 @@ def read_statement(path: Path) -> EpisodeEdits:
     for name, entry in get("files", dict).items():
         with located("files", name):
             file_zones[str(name)] = _parse_file_zone(entry)
+    if zone not in ("", "UTC"):
+        file_zones[TABLES] = zone
     cause = texts.pop("cause", "")
     return EpisodeEdits(
         start,
@@ -294,11 +297,13 @@ def dump_statement(edit: EpisodeEdits) -> str:
             return {"at": format_time(event.at), "text": event.text}
         return event.text or format_time(event.at)
 
+    # The key `timezone` would also move the tables, so an offset that only the period had stays there.
+    period_offset = "" if edit.timezone or zone == "UTC" else zone
     document = {
         "meshlab": "v1",
-        "period": [format_time(stamp, is_short=False) for stamp in (edit.start, edit.end)],
-        "timezone": zone,
-        "files": {name: {"timezone": own} for name, own in edit.file_zones.items()},
+        "period": [format_time(stamp, is_short=False) + period_offset for stamp in (edit.start, edit.end)],
+        "timezone": "" if period_offset else zone,
+        "files": {name: {"timezone": own} for name, own in edit.file_zones.items() if name != TABLES},
         "requests": {service: series.to_entry() for service, series in edit.requests.items()},
         "faults": [{**fault, "at": format_time(fault["at"])} for fault in edit.faults],
         "leaders": dict(edit.leaders),

@@ -26,7 +26,7 @@ from meshlab.incident.impact.spans import Period, Span, merge_spans
 from meshlab.incident.record import Incident, get_service_names, has_spec, has_topology
 from meshlab.incident.store.documents import UNKNOWN_METRIC
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
-from meshlab.model import Interval, Timeline, Topology
+from meshlab.model import InputError, Interval, Timeline, Topology
 
 if TYPE_CHECKING:
     from meshlab.incident.impact.request_series import RequestEvidence
@@ -160,7 +160,7 @@ def describe_failing_requests(incident: Incident, within: Period) -> dict[str, s
     for name, chosen in _choose_requests(incident, find_requests(incident, None), within).items():
         period = float(chosen.edges[0]), float(chosen.edges[-1])
         impact = replace(measure_service(name, chosen.list_spans(), period), requests=chosen)
-        if impact.failures:
+        if impact.failures or impact.has_untimed_failures:
             descriptions[name] = f"{impact.text} (from {impact.basis})"
     return descriptions
 
@@ -176,10 +176,25 @@ def add_stated_requests(incident: Incident, summary: Summary) -> Summary:
     return {**summary, "failing_requests": failing, "unread": list_unread_files(summary, impacts)}
 
 
+def require_clear_series(incident: Incident, summary: Summary) -> None:
+    """Ask what a series means, if an incident with a statement cannot be measured without knowing that.
+
+    Raises
+    ------
+    InputError
+        For example, nothing says whether it is a rate or a counter.
+    """
+    if "statement" in scope.selected(summary):
+        from meshlab.incident.impact.request_series import find_requests
+
+        if questions := find_requests(incident, summary).questions:
+            raise InputError(questions)
+
+
 def list_unread_files(summary: Summary, impacts: Iterable[Impact]) -> list[Summary]:
     """Return the summary's ``unread`` files, without those whose series measured requests after all."""
     all_series = (series for impact in impacts if impact.requests for series in impact.requests.series)
-    used = {series.places[0].rpartition(":")[0] for series in all_series}
+    used = {series.file for series in all_series}
     return [file for file in summary["unread"] if file["path"] not in used or file["why"] != UNKNOWN_METRIC]
 
 

@@ -18,6 +18,7 @@ from meshlab.model.chains.states import MIN_LIMIT_S, ReplicaState, StateInterval
 History = Sequence[StateInterval]
 SLACK_S = MIN_LIMIT_S / 2
 """A replica's first and last state extend this far, because two logs never begin and end in the same second."""
+_BEHIND = (ReplicaState.STALLED, ReplicaState.FALLING_BEHIND, ReplicaState.CATCHING_UP)
 
 
 class ServiceStates(NamedTuple):
@@ -116,6 +117,7 @@ def _iter_spans(histories: Sequence[History], count: int, needed: int, resolutio
             resolution_s=resolution_s,
             has_ended=next_state is not None,
             is_dated=first.is_dated,
+            is_behind=state is State.DOWN and any(one.state in _BEHIND for part in run for one in part[2]),
         )
 
 

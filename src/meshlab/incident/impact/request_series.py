@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
@@ -12,12 +13,13 @@ from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.chains.nodes import identify_chain
 from meshlab.incident.detect.formatting import summarize_names
 from meshlab.incident.episodes.scope import Summary, selected
+from meshlab.incident.impact.amounts import UnclearSeries
 from meshlab.incident.impact.requests import MeasuredRequests, measure_counts, measure_shares
 from meshlab.incident.impact.samples import SampledSeries, read_sampled_series
-from meshlab.incident.impact.selectors import StatedSeries, parse_selector
-from meshlab.incident.impact.spans import Period
+from meshlab.incident.impact.selectors import SeriesKind, StatedSeries, parse_selector
+from meshlab.incident.impact.spans import Period, Source
 from meshlab.incident.record import Incident, get_service_names, has_spec
-from meshlab.model import InputError
+from meshlab.model import InputError, Problem
 from meshlab.model.profiles import CHAINS
 from meshlab.model.tables.metrics import identify_metric, load_metrics
 
@@ -38,12 +40,14 @@ _REPLICA_PATTERN = re.compile(r"(?:-\d{1,2}-0|vault-\d)(?![\w-])")
 class RequestEvidence:
     """The measurements of each service, the most direct first, and the usual series that name no service.
 
-    `server_errors` counts only the responses with a 5xx status as failed.
+    `server_errors` counts only the responses with a 5xx status as failed. `questions` asks what the series of a
+    service mean, if they could not be used without a guess.
     """
 
     candidates: Mapping[str, Sequence[MeasuredRequests]]
     unassigned: Sequence[str] = ()
     server_errors: Mapping[str, MeasuredRequests] = field(default_factory=dict)
+    questions: Sequence[Problem] = ()
 
     def choose(self, service: str, period: Period) -> MeasuredRequests | None:
         """Return a service's most direct measurement in a period, unless another shows twice its failures.
@@ -62,6 +66,8 @@ class RequestEvidence:
 
     def iter_notes(self, period: Period | None) -> Iterator[str]:
         """Yield why some series were not used."""
+        for question in self.questions:
+            yield f"The failed requests are unknown. {question.message}; {question.hint}."
         if self.unassigned:
             names = summarize_names(self.unassigned)
             yield f"Not used, because no label names a service: {names}. List them under `requests` in the statement."
@@ -85,28 +91,51 @@ def find_requests(incident: Incident, summary: Summary | None) -> RequestEvidenc
     by_service = group_by(usual, lambda series: _identify_service(series, names))
     unassigned = dict.fromkeys(series.name for series in by_service.pop("", ()))
     with_errors = {_find_metric(series.name) for series in usual if _is_failure(series)}
-    candidates = {name: list(_iter_measured(group, with_errors)) for name, group in by_service.items()}
-    for name, selectors in statement.get("requests", {}).items():
+    stated = {name: StatedSeries.from_dict(entry) for name, entry in statement.get("requests", {}).items()}
+    stated |= {
+        name: StatedSeries() for name in by_service if name not in {names.get(key, key) for key in stated}
+    }
+    candidates: dict[str, list[MeasuredRequests]] = {}
+    server_errors, questions = {}, []
+    for name, entry in stated.items():
         try:
             service = _check_service(name, names) if has_spec(incident) else name
-            if summary and summary["files"]:
-                candidates[service] = [_measure_stated(StatedSeries(**selectors), all_series)]
+            group = by_service.get(service, ())
+            if not entry.has_selectors:
+                # Probes need no kind, so they remain if the counters are unclear.
+                candidates[service] = _measure_probes(group)
+                candidates[service][:0] = _iter_counted(group, with_errors, entry.kind)
+            elif summary and summary["files"]:
+                candidates[service] = [_measure_stated(entry, all_series)]
         except InputError as error:
-            file, line = statement["request_lines"].get(name, ("statement", 0))
+            file, line = statement.get("request_lines", {}).get(name, ("statement", 0))
             problem = error.problems[0]
-            raise InputError.single(file, f"requests.{name}: {problem.message}", problem.hint, line) from None
-    server_errors = {
-        name: one for name, group in by_service.items() if (one := _measure_server_errors(group))
-    }
-    return RequestEvidence(candidates, () if any(candidates.values()) else list(unassigned), server_errors)
+            located = Problem(file, line, 0, f"requests.{name}: {problem.message}", problem.hint)
+            if not isinstance(error, UnclearSeries):
+                raise InputError([located]) from None
+            questions.append(located)
+            continue
+        probes = next(iter(_measure_probes(group)), None)
+        candidates[service] = [
+            one.add_lost_traffic(probes) if one.source is Source.REQUESTS else one
+            for one in candidates.get(service, ())
+        ]
+        if errors := _measure_server_errors(group, entry.kind):
+            server_errors[service] = errors
+    is_explained = questions or any(candidates.values())
+    return RequestEvidence(candidates, () if is_explained else list(unassigned), server_errors, questions)
 
 
-def _measure_server_errors(group: Sequence[SampledSeries]) -> MeasuredRequests | None:
+def _measure_server_errors(
+    group: Sequence[SampledSeries], kind: SeriesKind | None
+) -> MeasuredRequests | None:
     """Return the responses with a 5xx status; None unless both successes and failures were exported."""
     responses = [series for series in group if _get_status(series) not in ("", "total")]
-    if set(map(_is_failure, responses)) != {True, False}:
-        return None
-    return measure_counts([series for series in responses if _get_status(series).startswith("5")], responses)
+    failed = [series for series in responses if _get_status(series).startswith("5")]
+    if set(map(_is_failure, responses)) == {True, False}:
+        with suppress(UnclearSeries):
+            return measure_counts(failed, responses, kind)
+    return None
 
 
 def _name_services(incident: Incident) -> dict[str, str]:
@@ -167,7 +196,9 @@ def _is_failure(series: SampledSeries) -> bool:
     return bool(_FAILED_STATUS_PATTERN.fullmatch(_get_status(series)))
 
 
-def _iter_measured(group: Sequence[SampledSeries], with_errors: set[str]) -> Iterator[MeasuredRequests]:
+def _iter_counted(
+    group: Sequence[SampledSeries], with_errors: set[str], kind: SeriesKind | None
+) -> Iterator[MeasuredRequests]:
     """Yield what each usual metric shows about one service. They count the same requests, so none are added up.
 
     A metric is used only if it is in `with_errors`, because an export of the successes alone would prove nothing.
@@ -182,21 +213,27 @@ def _iter_measured(group: Sequence[SampledSeries], with_errors: set[str]) -> Ite
         failed = list(filter(_is_failure, responses))
         sums = [series for series in by_metric[name] if series not in responses]
         if responses:
-            yield measure_counts(failed, responses if len(failed) < len(responses) else sums or totals)
-    if probes := by_metric[PROBE_METRIC]:
-        yield measure_shares(probes, (), is_success=True)
+            yield measure_counts(failed, responses if len(failed) < len(responses) else sums or totals, kind)
+
+
+def _measure_probes(group: Sequence[SampledSeries]) -> list[MeasuredRequests]:
+    probes = [series for series in group if _find_metric(series.name) == PROBE_METRIC]
+    return [measure_shares(probes, (), is_success=True)] if probes else []
 
 
 def _measure_stated(stated: StatedSeries, all_series: Sequence[SampledSeries]) -> MeasuredRequests:
-    total = _select(stated.total, all_series) if stated.total else []
+    def select(selectors: Sequence[str]) -> list[SampledSeries]:
+        return list(dict.fromkeys(series for text in selectors for series in _select(text, all_series)))
+
+    total = select(stated.total)
     if stated.failed:
-        return measure_counts(_select(stated.failed, all_series), total)
-    ratios = _select(stated.success or stated.error_ratio, all_series)
+        return measure_counts(select(stated.failed), total, stated.kind)
+    ratios = select(stated.success or stated.error_ratio)
     for series in ratios:
         if not 0 <= series.values.min() <= series.values.max() <= 1:
             message = f"{series.name[:60]} is not from 0 to 1; its maximum is {series.values.max():g}"
             raise InputError.single("requests", message, "export a ratio, or name total and failed")
-    return measure_shares(ratios, total, is_success=bool(stated.success))
+    return measure_shares(ratios, total, stated.kind, is_success=bool(stated.success))
 
 
 def _select(text: str, all_series: Sequence[SampledSeries]) -> list[SampledSeries]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -11,7 +12,10 @@ from statistics import fmean
 import numpy as np
 
 from meshlab.incident.detect.bursts import group_overlapping
-from meshlab.incident.impact.samples import Amounts, SampledSeries, differentiate_counters, integrate_gauge
+from meshlab.incident.impact.amounts import Amounts, UnclearSeries, convert_series, integrate_gauge
+from meshlab.incident.impact.lost_traffic import estimate_lost_requests
+from meshlab.incident.impact.samples import SampledSeries
+from meshlab.incident.impact.selectors import SeriesKind
 from meshlab.incident.impact.spans import Period, Source, Span
 from meshlab.model.states import DEGRADED_SHARE, State, classify_failed_share
 
@@ -29,6 +33,10 @@ _MAX_PAUSE_FACTOR = 7
 """Between many scattered failures, one pause in a thousand is this many times their mean by chance."""
 _UNEXPORTED_SHARE = 0.5
 """The share for a time with errors if the rate of all requests is unknown. It only makes the service degraded."""
+_MIN_PART_SHARE = 0.05
+"""A gap in a series with less of the traffic, such as that of the status 404, changes no share."""
+_MAX_EXCESS = 1.25
+"""Series that were sampled at different moments can show this many failures for each request."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -38,9 +46,13 @@ class MeasuredRequests:
     Attributes
     ----------
     shares
-        The share that failed. It is unknown in a gap, without traffic, and if only errors were exported.
+        The share that failed or was lost. It is unknown in a gap, without traffic, and if only errors were exported.
     failed, total
-        The numbers of requests. A ratio or a probe alone gives neither.
+        The counted requests. A ratio or a probe alone gives neither. Counters also give them for a gap.
+    lost
+        The estimated requests that never arrived; 0 where none did.
+    is_gap
+        Whether samples are missing.
     series
         Those that it was measured from.
     is_estimated
@@ -49,6 +61,8 @@ class MeasuredRequests:
         The share that also fails before and after the incident; 0 if it is negligible or unknown.
     lacks_server_errors
         Whether a proxy's counters show that most of the failures had no 5xx status.
+    period
+        What it was clipped to, which its `edges` may not reach.
     """
 
     source: Source
@@ -56,10 +70,13 @@ class MeasuredRequests:
     shares: np.ndarray
     failed: np.ndarray
     total: np.ndarray
+    lost: np.ndarray
+    is_gap: np.ndarray
     series: Sequence[SampledSeries]
     is_estimated: bool = False
     usual_share: float = 0.0
     lacks_server_errors: bool = False
+    period: Period = (-math.inf, math.inf)
 
     @cached_property
     def resolution_s(self) -> float:
@@ -80,42 +97,93 @@ class MeasuredRequests:
         return np.diff(self.edges)
 
     @property
-    def is_observed(self) -> np.ndarray:
-        return np.asarray(np.isfinite(self.shares) | np.isfinite(self.failed))
+    def offered(self) -> np.ndarray:
+        """The requests that callers sent."""
+        return np.asarray(self.total + self.lost)
 
     @property
-    def observed_s(self) -> float:
-        return float(self.seconds[self.is_observed].sum())
+    def is_observed(self) -> np.ndarray:
+        return np.asarray((np.isfinite(self.shares) | np.isfinite(self.failed)) & ~self.is_gap)
+
+    @cached_property
+    def gaps(self) -> tuple[Period, ...]:
+        """The parts of its `period` that lack more than two samples."""
+        bounds = np.concatenate(([self.period[0]], self.edges, [self.period[1]]))
+        is_missing = np.concatenate(([False, True], ~self.is_observed, [True, False]))
+        runs = bounds[np.flatnonzero(np.diff(is_missing))].reshape(-1, 2).tolist()
+        return tuple((start, end) for start, end in runs if 2 * self.resolution_s < end - start < math.inf)
 
     @property
     def failed_requests(self) -> float | None:
         return float(np.nansum(self.failed)) if np.isfinite(self.failed).any() else None
 
     @property
+    def has_untimed_failures(self) -> bool:
+        """Whether the counters rose across a gap by more than the usual errors."""
+        return bool((self._mean_shares[self.is_gap] >= self.min_failed_share).any())
+
+    @cached_property
+    def _mean_shares(self) -> np.ndarray:
+        """The `shares`, with the mean over each gap that counters span."""
+        return np.where(self.is_gap, _divide(self.failed, self.total), self.shares)
+
+    @property
     def failed_s(self) -> float | None:
         """The length of a total outage that fails the same share of the requests."""
-        return float(np.nansum(self.shares * self.seconds)) if np.isfinite(self.shares).any() else None
+        shares = self._mean_shares
+        return float(np.nansum(shares * self.seconds)) if np.isfinite(shares).any() else None
 
     def compute_share(self, periods: Sequence[Period]) -> float | None:
         """Return the share of the requests that failed within some periods."""
+        weights = self.offered if np.isfinite(self.total).any() else self.seconds
+        is_inside = self._select(periods) & np.isfinite(self._mean_shares * weights)
+        weight = weights[is_inside].sum()
+        return float((self._mean_shares * weights)[is_inside].sum() / weight) if weight else None
+
+    def count_successes(self, periods: Sequence[Period]) -> float | None:
+        """Return how many requests were answered within some periods."""
+        successes = (self.total - self.failed)[self._select(periods)]
+        return float(np.nansum(successes)) if np.isfinite(successes).any() else None
+
+    def _select(self, periods: Sequence[Period]) -> np.ndarray:
         middles = self.edges[:-1] + self.seconds / 2
         is_inside = np.zeros(len(middles), bool)
         for start, end in periods:
             is_inside[np.searchsorted(middles, start) : np.searchsorted(middles, end)] = True
-        weights = self.total if np.isfinite(self.total).any() else self.seconds
-        is_inside &= np.isfinite(self.shares * weights)
-        weight = weights[is_inside].sum()
-        return float((self.shares * weights)[is_inside].sum() / weight) if weight else None
+        return is_inside
 
     def clip(self, period: Period) -> MeasuredRequests | None:
-        """Return the part within a period; None if nothing was observed in it."""
+        """Return the part within a period; None if nothing is known of it."""
         edges = np.clip(self.edges, *period)
         parts = np.diff(edges) / self.seconds
         kept = parts > 0
-        if not (kept & self.is_observed).any():
-            return None
+        # What was counted across a gap can lie on either side of the period's end.
+        parts[self.is_gap & (parts < 1)] = np.nan
         failed, total = ((counts * parts)[kept] for counts in (self.failed, self.total))
-        return replace(self, edges=np.unique(edges), shares=self.shares[kept], failed=failed, total=total)
+        if not (np.isfinite(failed) | np.isfinite(self.shares[kept])).any():
+            return None
+        return replace(
+            self,
+            edges=np.unique(edges),
+            shares=self.shares[kept],
+            failed=failed,
+            total=total,
+            lost=np.nan_to_num(self.lost * parts)[kept],
+            is_gap=self.is_gap[kept],
+            period=period,
+        )
+
+    def add_lost_traffic(self, probes: MeasuredRequests | None) -> MeasuredRequests:
+        """Return it with the requests that never arrived. While `probes` succeeded, the callers merely stayed away."""
+        lost = estimate_lost_requests(self.edges, np.where(self.is_gap, np.nan, self.total))
+        if probes:
+            for first, after in np.flatnonzero(np.diff(lost > 0, prepend=False, append=False)).reshape(-1, 2):
+                if probes.compute_share([(self.edges[first], self.edges[after])]) == 0:
+                    lost[first:after] = 0.0
+        shares = np.where(
+            lost > 0, _divide(np.nan_to_num(self.failed) + lost, self.total + lost), self.shares
+        )
+        return replace(self, shares=shares, lost=lost)
 
     def assume_rate(self, per_second: float) -> MeasuredRequests:
         """Return it with the spec's rate in place of a total that was not measured."""
@@ -123,7 +191,7 @@ class MeasuredRequests:
             return self
         total = per_second * self.seconds
         if np.isfinite(self.failed).any():
-            return replace(self, shares=np.minimum(self.failed / total, 1.0))
+            return replace(self, shares=np.where(self.is_gap, np.nan, _divide(self.failed, total)))
         return replace(self, failed=self.shares * total, total=total, is_estimated=True)
 
     def list_spans(self) -> list[Span]:
@@ -142,12 +210,13 @@ class MeasuredRequests:
         return replace(self, shares=shares, failed=failed)
 
     def _iter_runs(self) -> Iterator[Span]:
-        has_errors_only = np.isnan(self.shares) & np.isfinite(self.failed) & np.isnan(self.total)
+        has_errors_only = np.isnan(self.shares) & self.is_observed & np.isnan(self.total)
         assumed = np.where(self.failed > 0, _UNEXPORTED_SHARE, 0.0)
         shares = np.where(has_errors_only, assumed, self.shares)
         states = [_classify_share(share, self.min_failed_share) for share in shares.tolist()]
         first = 0
-        for state, run in groupby(states):
+        is_lost = (self.lost > np.nan_to_num(self.failed)).tolist()
+        for (state, is_mostly_lost), run in groupby(zip(states, is_lost, strict=True)):
             after = first + len(list(run))
             if state is not None:
                 yield Span(
@@ -158,8 +227,9 @@ class MeasuredRequests:
                     tuple(dict.fromkeys(map(self.series[0].cite, self.edges[[first, after]]))),
                     margin_s=self.resolution_s / 2 if self.source is Source.PROBES else 0.0,
                     resolution_s=self.resolution_s,
-                    has_ended=after < len(states),
+                    has_ended=after < len(states) and bool(self.is_observed[after]),
                     fails_requests=state is not State.UP,
+                    is_lost=is_mostly_lost,
                 )
             first = after
 
@@ -205,42 +275,53 @@ def _join_scattered(spans: Sequence[Span]) -> list[Span]:
     return result
 
 
-def measure_counts(failed: Sequence[SampledSeries], total: Sequence[SampledSeries]) -> MeasuredRequests:
+def measure_counts(
+    failed: Sequence[SampledSeries], total: Sequence[SampledSeries], kind: SeriesKind | None = None
+) -> MeasuredRequests:
     """Return the requests that counters or rates show. One of the two groups may be empty.
 
-    A counter of errors is mostly flat, so it counts as cumulative if the total does.
+    Raises
+    ------
+    UnclearSeries
+        Their kind is unknown, or more requests failed than there were.
     """
-    everything = (*failed, *total)
-    start = min(series.times[0] for series in everything)
-    is_total_cumulative = any(series.is_cumulative for series in total)
-    if total:
-        is_failed_cumulative = is_total_cumulative and not any(series.is_named_as_rate for series in failed)
-    else:
-        is_failed_cumulative = all(_never_falls(series) and not series.is_named_as_rate for series in failed)
-    failed_parts = _convert(failed, is_failed_cumulative, start)
-    total_parts = _convert(total, is_total_cumulative, start)
-    edges = _join_edges((*failed_parts, *total_parts))
-    failed_counts, total_counts = _add(failed_parts, edges), _add(total_parts, edges)
+    amounts = convert_series((*failed, *total), kind)
+    edges = _join_edges(list(amounts.values()))
+    failed_counts, total_counts = (_add([amounts[one] for one in group], edges) for group in (failed, total))
+    is_gap = _find_gaps([amounts[one] for one in failed], edges)
+    is_gap |= _find_gaps([amounts[one] for one in total], edges, total_counts)
     # A series of errors often exists only while there are some.
-    failed_counts[np.isnan(failed_counts) & np.isfinite(total_counts)] = 0.0
-    shares = np.minimum(failed_counts / np.where(total_counts > 0, total_counts, np.nan), 1.0)
+    failed_counts[np.isnan(failed_counts) & np.isfinite(total_counts) & ~is_gap] = 0.0
+    if np.nansum(failed_counts[np.isfinite(total_counts)]) > _MAX_EXCESS * np.nansum(total_counts):
+        message = f"{failed[0].name[:60]} has more requests than {total[0].name[:60]}"
+        raise UnclearSeries.single(
+            "requests", message, "`total` must include the failed requests, in one unit"
+        )
+    shares = np.where(is_gap, np.nan, _divide(failed_counts, total_counts))
     return MeasuredRequests(
         Source.REQUESTS,
         edges,
         shares,
         failed=failed_counts,
         total=total_counts,
-        series=everything,
+        lost=np.zeros(len(shares)),
+        is_gap=is_gap,
+        series=(*failed, *total),
         usual_share=_find_usual_share(shares),
     )
 
 
 def measure_shares(
-    ratios: Sequence[SampledSeries], total: Sequence[SampledSeries], *, is_success: bool
+    ratios: Sequence[SampledSeries],
+    total: Sequence[SampledSeries],
+    kind: SeriesKind | None = None,
+    *,
+    is_success: bool,
 ) -> MeasuredRequests:
     """Return the requests that the mean of some ratios shows. Those that are only 0 or 1 are probes."""
-    start = min((series.times[0] for series in total), default=0.0)
-    total_parts = _convert(total, any(series.is_cumulative for series in total), start)
+    # Level counters would mean that there were no requests to take a share of.
+    is_level = not any(np.ptp(series.values) for series in total)
+    total_parts = list(convert_series(total, kind or (SeriesKind.RATE if is_level else None)).values())
     ratio_parts = list(map(integrate_gauge, ratios))
     edges = _join_edges((*ratio_parts, *total_parts))
     counts = sum(np.isfinite(part.resample(edges)).astype(int) for part in ratio_parts)
@@ -255,17 +336,25 @@ def measure_shares(
         shares,
         failed=shares * total_counts,
         total=total_counts,
+        lost=np.zeros(len(shares)),
+        is_gap=np.isnan(shares),
         series=ratios,
         usual_share=_find_usual_share(shares),
     )
 
 
-def _never_falls(series: SampledSeries) -> bool:
-    return bool((np.diff(series.values) >= 0).all()) or series.is_cumulative
+def _divide(failed: np.ndarray, total: np.ndarray) -> np.ndarray:
+    """Return the failed shares; NaN without traffic."""
+    return np.asarray(np.minimum(failed / np.where(total > 0, total, np.nan), 1.0))
 
 
-def _convert(group: Sequence[SampledSeries], is_cumulative: bool, start: float) -> list[Amounts]:
-    return differentiate_counters(group, start) if is_cumulative else list(map(integrate_gauge, group))
+def _find_gaps(parts: Sequence[Amounts], edges: np.ndarray, total: np.ndarray | None = None) -> np.ndarray:
+    """Return whether a part lacks samples in each step. With `total`, one that has little of it does not count."""
+    is_gap = np.zeros(len(edges) - 1, bool)
+    for part in parts:
+        if total is None or np.nansum(part.amounts) >= _MIN_PART_SHARE * np.nansum(total):
+            is_gap |= part.find_gaps(edges)
+    return is_gap
 
 
 def _join_edges(parts: Sequence[Amounts]) -> np.ndarray:

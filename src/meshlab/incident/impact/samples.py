@@ -1,4 +1,4 @@
-"""The stored samples of the series that can show what users saw, and their conversion to amounts over time."""
+"""The stored samples of the series that can show what users saw."""
 
 from __future__ import annotations
 
@@ -6,72 +6,69 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
 import numpy as np
 
-from meshlab.incident.parse.parsers.prometheus import GAP_STEP_FACTOR
+from meshlab.incident.parse.parsers.prometheus import GAP_STEP_FACTOR, PER_SECOND_FIELD
 from meshlab.incident.store.rows import EvidenceRow
-from meshlab.model.tables.metrics import identify_metric
 
 _LABEL_PATTERN = re.compile(r'(\w+)="([^"]*)"')
-_RATE_NAME_PATTERN = re.compile(r"(?i)(?<![a-z])(?:i?rate|per[ _]sec(?:ond)?|[rq]ps)(?![a-z])|/s(?:ec)?\b")
-_MIN_RISING_SHARE = 0.8
-_MIN_RISING_SHARE_OF_COUNTER = 0.2
-"""The share of its steps in which a cumulative series rises. Less suffices if it has the name of a counter."""
+_PERIOD_PATTERN = re.compile(
+    r"(?i)(?:/\s*|(?<![a-z])per[ _-]|(?<![a-z])[rq]p(?=[mh](?![a-z])))(?P<unit>m|min|minute|h|hr|hour)(?![a-z])"
+    r"|increase\s*\(.*\[(?P<count>\d+)(?P<window_unit>[smh])\]"
+)
+"""The time in which a series counts requests, as in ``errors per minute`` or ``increase(errors[5m])``."""
+_SECONDS = {"s": 1.0, "m": 60.0, "h": 3600.0}
+_MAX_DEVIATION = 0.05
+"""Two exports of one series differ by no more than this share."""
 
 
 @dataclass(frozen=True, eq=False)
 class SampledSeries:
-    """At least two samples in time order. `times` are Unix seconds, and `places` their ``file:line``."""
+    """At least two samples in time order. `times` are Unix seconds, and `places` their ``file:line``.
+
+    Attributes
+    ----------
+    is_per_second
+        Whether its unit or its name has a period. The `values` are then per second.
+    rival_files
+        The files that give different values for it, so that they hold different series under one name.
+    """
 
     name: str
     labels: Mapping[str, str]
     times: np.ndarray
     values: np.ndarray
     places: Sequence[str]
+    is_per_second: bool = False
+    rival_files: tuple[str, ...] = ()
 
     def cite(self, time: float) -> str:
         """Return the place of the first sample after a time, or else of the last one."""
         return self.places[min(int(np.searchsorted(self.times, time, "right")), len(self.times) - 1)]
 
     @property
+    def file(self) -> str:
+        return self.places[0].rpartition(":")[0]
+
+    @cached_property
     def step_s(self) -> float:
-        return float(np.median(np.diff(self.times)))
+        return float(np.quantile(np.diff(self.times), 0.5, method="lower"))
 
     @property
-    def is_named_as_rate(self) -> bool:
-        return bool(_RATE_NAME_PATTERN.search(self.name))
-
-    @property
-    def is_cumulative(self) -> bool:
-        """Whether it counts. An export can keep a counter's name for its rate, so the values decide."""
-        changes = np.diff(self.values)
-        rises, falls = int((changes > 0).sum()), int((changes < 0).sum())
-        is_named = identify_metric(self.name).unit == "count" or self.name.endswith(("_total", "_count"))
-        min_share = _MIN_RISING_SHARE_OF_COUNTER if is_named else _MIN_RISING_SHARE
-        return not self.is_named_as_rate and rises > 2 * falls and rises >= min_share * len(changes)
-
-
-@dataclass(frozen=True, eq=False)
-class Amounts:
-    """What a series adds up to between each two of its `edges`. It is NaN in a gap."""
-
-    edges: np.ndarray
-    amounts: np.ndarray
-
-    def resample(self, edges: np.ndarray) -> np.ndarray:
-        """Return the amounts between finer edges, as if each were spread evenly. They are NaN where it has none."""
-        rates = np.concatenate(([np.nan], self.amounts / np.diff(self.edges), [np.nan]))
-        middles = (edges[:-1] + edges[1:]) / 2
-        return np.asarray(rates[np.searchsorted(self.edges, middles)] * np.diff(edges))
+    def is_gap(self) -> np.ndarray:
+        """Whether samples are missing between each two of its `times`."""
+        return np.diff(self.times) > GAP_STEP_FACTOR * self.step_s
 
 
 class _Sample(NamedTuple):
     time: float
     value: float
     place: str
+    is_per_second: bool = False
 
 
 def read_sampled_series(
@@ -81,60 +78,51 @@ def read_sampled_series(
 
     A query such as ``rate(...)`` drops the name of its metric. Such a series has that of its file, without the suffix.
     """
-    samples: dict[tuple[str, frozenset[tuple[str, str]]], dict[float, _Sample]] = defaultdict(dict)
+    samples: dict[tuple[str, frozenset[tuple[str, str]]], list[_Sample]] = defaultdict(list)
     for row in rows:
         name, _, label_text = str(row.keys.get("sampled", row.keys.get("series"))).partition("{")
         name = name or PurePosixPath(row.source).stem
         if ("sampled" in row.keys or "metric" in row.keys) and is_wanted(name):
             labels = frozenset((label.lower(), value) for label, value in _LABEL_PATTERN.findall(label_text))
-            samples[name, labels] |= {sample.time: sample for sample in _iter_samples(row)}
-    all_series = []
-    for (name, labels), found in samples.items():
-        if len(found) > 1:
-            times, values, places = zip(*sorted(found.values()), strict=True)
-            all_series.append(
-                SampledSeries(name, dict(sorted(labels)), np.array(times), np.array(values), places)
-            )
-    return all_series
+            samples[name, labels] += _iter_samples(row, name)
+    joined = (_join_samples(name, dict(sorted(labels)), found) for (name, labels), found in samples.items())
+    return list(filter(None, joined))
 
 
-def _iter_samples(row: EvidenceRow) -> Iterator[_Sample]:
+def _join_samples(name: str, labels: Mapping[str, str], samples: Sequence[_Sample]) -> SampledSeries | None:
+    by_time = {sample.time: sample for sample in samples}
+    if len(by_time) < 2:
+        return None
+    repeated = [(sample, by_time[sample.time]) for sample in samples if sample is not by_time[sample.time]]
+    differing = [
+        pair for pair in repeated if abs(pair[0].value - pair[1].value) > _MAX_DEVIATION * pair[1].value
+    ]
+    # The last sample of an export can be incomplete, so a single difference proves nothing.
+    places = [sample.place for sample in differing[0]] if len(differing) > 1 else []
+    rival_files = tuple(dict.fromkeys(place.rpartition(":")[0] for place in places))
+    times, values, all_places, units = zip(*sorted(by_time.values()), strict=True)
+    return SampledSeries(name, labels, np.array(times), np.array(values), all_places, any(units), rival_files)
+
+
+def _iter_samples(row: EvidenceRow, name: str) -> Iterator[_Sample]:
     """Yield the samples of a whole series, or the one of a line in Prometheus's text format."""
     if row.dated and "sampled" in row.keys:
+        # An earlier release did not record whether it had converted the values.
+        is_converted = row.keys.get(PER_SECOND_FIELD)
+        period_s = _find_period_s(name) if is_converted is False else None
         for index, offset_s in enumerate(row.keys["offsets_s"]):
-            yield _Sample(round(row.time + offset_s, 3), row.keys["values"][index], row.cite_sample(index))
+            value = row.keys["values"][index] / (period_s or 1.0)
+            time = round(row.time + offset_s, 3)
+            yield _Sample(time, value, row.cite_sample(index), bool(is_converted or period_s))
     elif (
         row.dated and "metric" in row.keys and "step_s" not in row.keys and row.keys.get("value") is not None
     ):
         yield _Sample(round(row.time, 3), row.keys["value"], row.evidence)
 
 
-def integrate_gauge(series: SampledSeries) -> Amounts:
-    """Return the values times the seconds that they stand for: half a step before and after each sample."""
-    times, step_s = series.times, series.step_s
-    gaps = np.flatnonzero(np.diff(times) > GAP_STEP_FACTOR * step_s)
-    ends = np.append((times[:-1] + times[1:]) / 2, times[-1] + step_s / 2)
-    ends[gaps] = times[gaps] + step_s / 2
-    edges = np.append(times[0] - step_s / 2, np.insert(ends, gaps + 1, times[gaps + 1] - step_s / 2))
-    return Amounts(edges, np.insert(series.values, gaps + 1, np.nan) * np.diff(edges))
-
-
-def differentiate_counters(group: Sequence[SampledSeries], start: float) -> list[Amounts]:
-    """Return the increases of counters. `start` is the first sample of any counter of their service.
-
-    A counter that falls was reset, so its value is its increase. Many exporters create a series at its first request.
-    The first value of a late series is therefore an increase too, unless no step of the group is nearly as large:
-    then it was counting before Prometheus could scrape it.
-    """
-    increases = [
-        np.where(np.diff(series.values) < 0, series.values[1:], np.diff(series.values)) for series in group
-    ]
-    largest = max((float(steps.max()) for steps in increases), default=0.0)
-    result = []
-    for series, steps in zip(group, increases, strict=True):
-        created = series.times[0] - series.step_s
-        if created >= start and series.values[0] <= 2 * largest:
-            result.append(Amounts(np.append(created, series.times), np.append(series.values[0], steps)))
-        else:
-            result.append(Amounts(series.times, steps))
-    return result
+def _find_period_s(name: str) -> float | None:
+    match = _PERIOD_PATTERN.search(name)
+    if match is None:
+        return None
+    unit = match["unit"] or match["window_unit"]
+    return int(match["count"] or 1) * _SECONDS[unit[0].lower()]

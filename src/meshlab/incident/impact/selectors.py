@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
+from enum import StrEnum
+from typing import Any
 
 from meshlab.model import InputError
 from meshlab.prometheus.selector import LabelMatcher
@@ -57,18 +59,40 @@ def parse_selector(text: str, argument: str = "requests") -> Selector:
     return Selector(match[1].strip(), matchers)
 
 
+class SeriesKind(StrEnum):
+    """How a series counts requests: per second, or since its process started."""
+
+    RATE = "rate"
+    COUNTER = "counter"
+
+
 @dataclass(frozen=True)
 class StatedSeries:
-    """The selectors of one service's series. `total` and `failed` are rates per second or cumulative counters."""
+    """The selectors of one service's series. Without any, `kind` is that of the usual series."""
 
-    total: str = ""
-    failed: str = ""
-    success: str = ""
-    error_ratio: str = ""
+    total: tuple[str, ...] = ()
+    failed: tuple[str, ...] = ()
+    success: tuple[str, ...] = ()
+    error_ratio: tuple[str, ...] = ()
+    kind: SeriesKind | None = None
 
-    def to_entry(self) -> dict[str, str]:
+    @property
+    def has_selectors(self) -> bool:
+        return bool(self.failed or self.success or self.error_ratio)
+
+    def to_entry(self) -> dict[str, str | list[str]]:
         """Return it as a statement has it."""
-        return {key.replace("_", "-"): selector for key, selector in asdict(self).items() if selector}
+        entry: dict[str, str | list[str]] = {}
+        for key, selectors in asdict(self).items():
+            if isinstance(selectors, tuple) and selectors:
+                entry[key.replace("_", "-")] = list(selectors) if selectors[1:] else selectors[0]
+        return entry | ({"kind": self.kind.value} if self.kind else {})
+
+    @classmethod
+    def from_dict(cls, fields: Mapping[str, Any]) -> StatedSeries:
+        """Return it from its fields as JSON. In a summary of 0.7.0, each is one selector."""
+        entry = {key.replace("_", "-"): value for key, value in fields.items() if value}
+        return parse_stated_series(entry, "")
 
 
 def parse_stated_series(entry: object, service: str) -> StatedSeries:
@@ -77,13 +101,28 @@ def parse_stated_series(entry: object, service: str) -> StatedSeries:
     Raises
     ------
     InputError
-        Its keys or a selector are invalid.
+        Its keys, its kind or a selector are invalid.
     """
     argument = f"requests.{service[:60]}"
-    if not isinstance(entry, Mapping) or set(entry) not in _FORMS:
+    if not isinstance(entry, Mapping) or not (set(entry) == {"kind"} or set(entry) - {"kind"} in _FORMS):
         raise InputError.single(argument, "does not say which requests failed", _FORMS_HINT)
-    for key, selector in entry.items():
-        if not isinstance(selector, str):
-            raise InputError.single(f"{argument}.{key}", "must be the name of a series", "put it in quotes")
-        parse_selector(selector, f"{argument}.{key}")
-    return StatedSeries(**{key.replace("-", "_"): selector.strip() for key, selector in entry.items()})
+    if "kind" in entry and entry["kind"] not in list(SeriesKind):
+        raise InputError.single(f"{argument}.kind", "must be rate (per second) or counter (cumulative)")
+    selectors = {
+        key.replace("-", "_"): _parse_selectors(value, f"{argument}.{key}")
+        for key, value in entry.items()
+        if key != "kind"
+    }
+    return StatedSeries(**selectors, kind=SeriesKind(entry["kind"]) if "kind" in entry else None)
+
+
+def _parse_selectors(value: object, argument: str) -> tuple[str, ...]:
+    """Return one selector or a list of them. YAML reads a column such as ``502`` as a number."""
+    items = value if isinstance(value, list | tuple) else [value]
+    if not items or any(type(item) not in (str, int) for item in items):
+        raise InputError.single(
+            argument, "must be the name of a series, or a list of them", "put it in quotes"
+        )
+    for item in items:
+        parse_selector(str(item), argument)
+    return tuple(str(item).strip() for item in items)

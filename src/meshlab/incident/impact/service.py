@@ -13,7 +13,7 @@ from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.episodes.scope import Summary
 from meshlab.incident.impact.client_failures import describe_failures, measure_duration
 from meshlab.incident.impact.logs import TIME_RESOLUTION_S
-from meshlab.incident.impact.spans import Disagreement, Source, Span
+from meshlab.incident.impact.spans import Disagreement, Period, Source, Span
 from meshlab.model import State
 
 if TYPE_CHECKING:
@@ -72,7 +72,7 @@ class Impact:
     @property
     def has_served(self) -> bool:
         """Whether the evidence covers the period and shows no failure. It may have lacked a spare replica or voter."""
-        return self._is_covered and not (self.failures or self.client_failures)
+        return self._is_covered and not (self.failures or self.client_failures or self.has_untimed_failures)
 
     @property
     def has_only_followed(self) -> bool:
@@ -90,10 +90,19 @@ class Impact:
         return bool(self.spans) and self.unknown_s <= self._negligible_s
 
     @property
-    def _is_fully_measured(self) -> bool:
-        """Whether `requests` cover the whole period."""
-        period_s = self.unknown_s + sum(span.length_s for span in self.spans)
-        return self.requests is not None and period_s - self.requests.observed_s <= self._negligible_s
+    def gaps(self) -> tuple[Period, ...]:
+        """The parts of the period in which its `requests` have no samples."""
+        return self.requests.gaps if self.requests else ()
+
+    @property
+    def is_fully_measured(self) -> bool:
+        """Whether `requests` cover the whole period. Otherwise `failed_requests` is a lower bound."""
+        return self.requests is not None and not self.gaps
+
+    @property
+    def has_untimed_failures(self) -> bool:
+        """Whether counters show that requests failed in one of the `gaps`."""
+        return self.requests is not None and self.requests.has_untimed_failures
 
     @property
     def verdict(self) -> Verdict:
@@ -103,7 +112,7 @@ class Impact:
         """
         if self.periods:
             return "down"
-        if self.degraded_s or self.symptoms or self.client_failures:
+        if self.degraded_s or self.symptoms or self.client_failures or self.has_untimed_failures:
             return "degraded"
         if self.has_only_followed:
             return "followed"
@@ -116,7 +125,9 @@ class Impact:
     @property
     def downtime_s(self) -> float | None:
         """The best estimate of its observed downtime; None if it was not seen to fail or to serve throughout."""
-        is_known = self.periods or (self._is_covered and not self.client_failures)
+        is_known = self.periods or (
+            self._is_covered and not (self.client_failures or self.has_untimed_failures)
+        )
         return math.fsum(span.length_s for span in self.periods) if is_known else None
 
     @property
@@ -153,7 +164,7 @@ class Impact:
         if self.requests and self.requests.failed_s is not None:
             others = (span for span in self.periods if not span.fails_requests)
             failed_s = self.requests.failed_s + sum(span.length_s for span in others)
-            return failed_s / BUDGET_S if failed_s or self._is_fully_measured else None
+            return failed_s / BUDGET_S if failed_s or self.is_fully_measured else None
         if self.has_only_followed or self.failing_s:
             return None
         return self.at_least_s and self.at_least_s / BUDGET_S
@@ -166,12 +177,36 @@ class Impact:
         """
         if self.requests:
             count = self.requests.failed_requests
-            return count if count or self._is_fully_measured else None
+            return count if count or (self.is_fully_measured and not self.lost_requests) else None
         if self.degraded_s and not self.outage_s:
             return None  # A lost replica fails requests until it leaves the Service, which no state shows.
         is_known = self.requests_per_second and self.downtime_s is not None
         is_known = is_known and self.sources != (Source.HEIGHTS,) and not self.has_only_followed
         return self.outage_s * self.requests_per_second if is_known else None
+
+    @property
+    def lost_requests(self) -> float:
+        """The estimated requests that never reached its proxy. They are no part of `failed_requests`."""
+        return float(self.requests.lost.sum()) if self.requests else 0.0
+
+    @property
+    def stale_s(self) -> float:
+        """The time in which it answered although no replica followed its chain. It is part of `downtime_s`."""
+        return math.fsum(span.length_s for span in self.spans if span.is_stale)
+
+    @property
+    def stale_requests(self) -> float | None:
+        """The answers in `stale_s`; None if no series counted them. They are no part of `failed_requests`."""
+        if self.requests is None or self.requests.is_estimated:
+            return None
+        stale = [(span.start, span.end) for span in self.spans if span.is_stale]
+        return self.requests.count_successes(stale) if stale else 0.0
+
+    @property
+    def failed_share(self) -> float | None:
+        """The measured share of its requests that failed or were lost during its `failures`."""
+        periods = [(span.start, span.end) for span in self.failures if not span.is_stale]
+        return self.requests.compute_share(periods) if self.requests else None
 
     @property
     def failed_fraction(self) -> float | None:
@@ -194,6 +229,14 @@ class Impact:
     def is_ongoing(self) -> bool:
         """Whether no end of its last outage, or of its clients' failures, was observed."""
         return self._is_open or any(failure["ongoing"] for failure in self.client_failures)
+
+    @property
+    def is_end_unknown(self) -> bool:
+        """Whether its last failure runs into a gap or into the end of the evidence."""
+        if self.is_ongoing or any(not span.has_ended for span in self.failures[-1:]):
+            return True
+        last_end = max((span.end for span in self.failures), default=-math.inf)
+        return self.has_untimed_failures and any(last_end <= start for start, _ in self.gaps)
 
     @property
     def _is_open(self) -> bool:
@@ -240,7 +283,7 @@ class Impact:
             "error_budget_at_least": self.error_budget_fraction,
             "failed_requests": self.failed_requests,
             "failed_fraction": self.failed_fraction,
-            "end_seen": not self.is_ongoing if has_failed else None,
+            "end_seen": not self.is_end_unknown if has_failed else None,
             "text": self.text,
             "sources": list(self.sources),
             "resolution_s": self.resolution_s,
@@ -254,23 +297,33 @@ class Impact:
         served = "followed its chain" if self.has_only_followed else "served throughout"
         if self.failures:
             yield from self._describe_failures()
+        elif self.has_untimed_failures:
+            yield "failed requests for an unknown time"
         elif self.has_served:
             yield f"{served}, {degraded}" if self.verdict == "degraded" else served
         elif self.degraded_s or (self.symptoms and not self.client_failures):
             yield f"{degraded}, downtime unknown"
         elif self.spans:
             served = "followed its chain" if Source.HEIGHTS in self.sources else "served"
-            yield f"{served} while it was observed, unknown for {humanize_duration(round(self.unknown_s))}"
+            yield f"{served} while it was observed, unknown for {format_duration(self.unknown_s)}"
         elif not self.client_failures:
             yield "unknown"
         if self.failed_requests:
             yield self._describe_count(self.failed_requests)
         elif self.failed_requests is None and (self.failing_s or self.has_only_followed):
             yield "failed requests unknown"
+        if self.lost_requests:
+            yield f"about {format_requests(self.lost_requests)} requests never arrived"
+        if self.stale_requests:
+            yield f"{format_requests(self.stale_requests)} answers were stale"
+        if self.gaps:
+            gap = format_duration(sum(end - start for start, end in self.gaps))
+            end = ", so the end is unknown" if self.is_end_unknown and not self._is_open else ""
+            yield f"no samples of its requests for {gap}{end}"
         if self.client_failures:
             yield describe_failures(self.client_failures)
         for disagreement in self.disagreements:
-            duration = humanize_duration(round(disagreement.duration_s))
+            duration = format_duration(disagreement.duration_s)
             counted = "counted" if disagreement.is_counted else "not counted"
             sides = f"{disagreement.down} show an outage, {disagreement.serving} do not"
             yield f"sources disagree for {duration} ({counted}): {sides}"
@@ -280,12 +333,15 @@ class Impact:
             return f"about {_round_down(count, 2):,.0f} requests failed at the spec's peak rate"
         if self.requests.is_estimated:
             return f"about {format_requests(count)} requests failed at the spec's peak rate"
-        bound = "" if self._is_fully_measured else "at least "
+        bound = "" if self.is_fully_measured else "at least "
         return f"{bound}{format_requests(count)} requests failed"
 
     def _describe_failures(self) -> Iterator[str]:
-        if self.periods:
+        if not all(span.is_stale for span in self.periods):
             yield self._describe_outage()
+        if self.stale_s:
+            end = ", no end observed" if self._is_open and self.failures[-1].is_stale else ""
+            yield f"gave stale answers for {format_duration(self.stale_s)}{end}"
         if self.failing_s:
             partial = [(span.start, span.end) for span in self.failures if span.state.serving]
             share = self.requests.compute_share(partial) if self.requests else None
@@ -293,16 +349,18 @@ class Impact:
             amount = "some" if share is None else f"{100 * share:.0f} %"
             further = "a further " if self.periods else ""
             end = ", no end observed" if self._is_open and not self.periods else ""
-            yield f"{amount} of its {unit} failed for {further}{humanize_duration(round(self.failing_s))}{end}"
+            yield f"{amount} of its {unit} failed for {further}{format_duration(self.failing_s)}{end}"
         if self.requests and self.requests.usual_share:
             yield f"{100 * self.requests.usual_share:.1f} % also fail at other times"
 
     def _describe_outage(self) -> str:
         effect = "rejected writes" if all(outage.is_write_only for outage in self.periods) else "unavailable"
-        is_timed = self.outage_s >= TIME_RESOLUTION_S
-        duration = f"at least {format_lower_bound(self.outage_s)}" if is_timed else "an unknown time"
+        outage_s = self.outage_s - self.stale_s
+        duration = (
+            f"at least {format_lower_bound(outage_s)}" if outage_s >= TIME_RESOLUTION_S else "an unknown time"
+        )
         dependency = f" (depends on {self.dependency})" if self.dependency else ""
-        end = ", no end logged" * self._is_open
+        end = ", no end logged" if self._is_open and not self.failures[-1].is_stale else ""
         return f"{effect} for {duration}{dependency}{end}"
 
 
@@ -323,9 +381,18 @@ def _round_down(number: float, digits: int) -> float:
     return math.floor(round(number / step, 2)) * step
 
 
+def format_duration(seconds: float) -> str:
+    """Format a duration in whole seconds, or from one hour to two days as in ``1 h 5 min``."""
+    if not 3600 <= round(seconds) < 2 * 86400:
+        return humanize_duration(round(seconds))
+    hours, minutes = divmod(round(seconds / 60), 60)
+    return f"{hours} h {minutes} min" if minutes else f"{hours} h"
+
+
 def format_lower_bound(seconds: float) -> str:
-    """Format like `humanize_duration`: minutes with whole seconds, hours and days with three digits."""
-    if 60 <= seconds < 3600:
-        return humanize_duration(math.floor(round(seconds, 3)))
-    unit = 1 if seconds < 60 else 3600 if seconds < 2 * 86400 else 86400
+    """Format like `format_duration`, but round down. Less than a minute and more than two days have three digits."""
+    if 60 <= seconds < 2 * 86400:
+        step_s = 1 if seconds < 3600 else 60
+        return format_duration(round(seconds, 3) // step_s * step_s)
+    unit = 1 if seconds < 60 else 86400
     return humanize_duration(_round_down(seconds / unit, 3) * unit)

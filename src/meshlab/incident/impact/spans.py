@@ -1,7 +1,8 @@
 """What each source of evidence says about a service, and how the sources are combined.
 
-At each time, the most direct source that knows the state decides (see `Source`). There are two exceptions:
+At each time, the most direct source that knows the state decides (see `Source`). There are three exceptions:
 
+- An answer that succeeds while every replica is behind its chain is stale, which is an outage.
 - An outage that is shorter than a source's resolution can fall between two of its samples, so that source does not
   refute it.
 - Two sources never date the start and the end of an outage alike. A difference within their resolutions is no
@@ -11,12 +12,12 @@ At each time, the most direct source that knows the state decides (see `Source`)
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from itertools import pairwise
 
-from meshlab.incident.detect.bursts import group_by
+from meshlab.incident.detect.bursts import group_by, group_overlapping
 from meshlab.model import State
 
 Period = tuple[float, float]
@@ -55,6 +56,12 @@ class Span:
         Whether reads may have succeeded.
     fails_requests
         Whether requests or probes were seen to fail. Otherwise a degraded service has only lost a spare.
+    is_lost
+        Whether most of the failed requests never reached the proxy that counts them.
+    is_behind
+        Whether a replica runs without following its chain, so that it can give old answers.
+    is_stale
+        Whether requests were seen to get such answers.
     """
 
     state: State
@@ -68,6 +75,9 @@ class Span:
     is_write_only: bool = False
     is_dated: bool = True
     fails_requests: bool = False
+    is_lost: bool = False
+    is_behind: bool = False
+    is_stale: bool = False
 
     @property
     def length_s(self) -> float:
@@ -98,6 +108,7 @@ class Disagreement:
 def merge_spans(spans: Sequence[Span]) -> tuple[list[Span], list[Disagreement]]:
     """Return one service's states in time order without overlaps, and where its sources disagree."""
     directness = list(Source)
+    spans = [*spans, *_iter_stale(spans)]
     by_start = group_by(spans, lambda span: span.start)
     outages = group_by((span for span in spans if not span.state.serving), lambda span: span.source)
     parts: list[tuple[Span, float, float]] = []
@@ -115,12 +126,15 @@ def merge_spans(spans: Sequence[Span]) -> tuple[list[Span], list[Disagreement]]:
         ]
         if not candidates:
             continue
-        chosen = min(candidates, key=lambda span: (directness.index(span.source), -span.state.severity))
+        chosen = min(
+            candidates,
+            key=lambda span: (not span.is_stale, directness.index(span.source), -span.state.severity),
+        )
         if parts and parts[-1][0] is chosen and parts[-1][2] == start:
             parts[-1] = (chosen, parts[-1][1], end)
         else:
             parts.append((chosen, start, end))
-        for other in candidates:
+        for other in () if chosen.is_stale else candidates:
             if other.source is not chosen.source and other.state.serving != chosen.state.serving:
                 outage, serving = (other, chosen) if chosen.state.serving else (chosen, other)
                 # A group that rejects writes can still have a leader, which is all that its metrics show.
@@ -134,6 +148,21 @@ def merge_spans(spans: Sequence[Span]) -> tuple[list[Span], list[Disagreement]]:
         for span, start, end in parts
     ]
     return merged, _sum_conflicts(conflicts, spans)
+
+
+def _iter_stale(spans: Sequence[Span]) -> Iterator[Span]:
+    """Yield the periods in which requests succeeded although no replica followed its chain."""
+    answered = [
+        span for span in spans if span.state.serving and span.source in (Source.REQUESTS, Source.PROBES)
+    ]
+    for behind in (span for span in spans if span.is_behind):
+        overlapping = [span for span in answered if span.overlaps((behind.start, behind.end))]
+        for run in group_overlapping(overlapping, lambda span: (span.start, span.end)):
+            end = min(max(span.end for span in run), behind.end)
+            has_ended = behind.has_ended or end < behind.end
+            stale = replace(behind, start=max(run[0].start, behind.start), end=end, has_ended=has_ended)
+            if stale.length_s > behind.resolution_s + 2 * run[0].resolution_s:
+                yield replace(stale, is_stale=True)
 
 
 def _can_miss(serving: Span, outage: Span, own_outages: Iterable[Span]) -> bool:

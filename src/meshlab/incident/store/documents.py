@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC
@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.parsing.table import CsvTable
 from meshlab.incident.clocks import ClockAligner
-from meshlab.incident.clocks.file_zones import FileZones
+from meshlab.incident.clocks.file_zones import TABLES, FileZones
 from meshlab.incident.clocks.local_times import convert_series, describe_repeated_hour, is_repeated
 from meshlab.incident.clocks.zones import parse_written_zone, parse_zone
 from meshlab.incident.collect.files import EvidenceFile, UnreadFile
@@ -23,7 +23,7 @@ from meshlab.incident.parse.located import OBJECT, LineCounts, LocatedRecord
 from meshlab.incident.parse.parallel import ParsedFile
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.pagerduty import list_page_events, read_page_table
-from meshlab.incident.parse.parsers.prometheus import PrometheusParser, drop_stale_seals
+from meshlab.incident.parse.parsers.prometheus import PER_SECOND_FIELD, PrometheusParser, drop_stale_seals
 from meshlab.incident.parse.timestamps import ParsedTimestamp
 from meshlab.incident.store.notes import MAX_NOTES_BYTES, NOTES_SUFFIXES, is_notes, list_entries
 from meshlab.model import InputError, Problem
@@ -43,6 +43,7 @@ _LOG_COLUMN_PATTERN = re.compile(
     r'(?im)\A.*(?:^|[,;\t])"?@?(?:line|message|msg|log|content|body)"?\s*(?:[,;\t]|$)'
 )
 _HEIGHT_TITLE_PATTERN = re.compile(r"(?i)height|head[ _-]?(?:block|slot)|block[ _-]?number")
+_STATUS_PATTERN = re.compile(r"[1-5](?:\d\d|xx)")
 _ROUNDING_S = 1e-4
 _ROUNDED_HEIGHT = 1000
 """Grafana's formatted export writes a height as ``24.4 Mil``, which would look like a stall."""
@@ -104,12 +105,14 @@ class DocumentReader:
         The `ClockAligner` then removes that offset, and reports it. Without a zone, the times stay as they are.
         """
         own_zone = self._zones.find_stated(file) or _get_known_zone(header_zone)
-        name = own_zone or self._zones.default
+        name = own_zone or self._zones.default or self._zones.of_tables
         zone = parse_written_zone(name, "") if name == header_zone else parse_zone(name)
         if zone is None or not times:
             return list(times)
         offset_s = self._offsets_s.setdefault(file, zone(times[0], False))
-        self._clocks.describe_table(file, name, offset_s, is_default=not own_zone)
+        self._clocks.describe_table(
+            file, name, offset_s, is_default=bool(self._zones.default and not own_zone)
+        )
         if repeated := next((local for local in times if is_repeated(local, zone)), None):
             self.warnings.setdefault(file, describe_repeated_hour(file, repeated))
         return [time + offset_s for time in convert_series(times, zone)]
@@ -154,7 +157,14 @@ class DocumentReader:
                     self.skipped.append(rounded)
                 continue
             samples = list(zip(series.times.tolist(), values.tolist(), strict=True))
-            result.append({"metric": labels, "values": samples, "source": series})
+            result.append(
+                {
+                    "metric": labels,
+                    "values": samples,
+                    "source": series,
+                    PER_SECOND_FIELD: series.unit == "requests/s",
+                }
+            )
         names = {entry["metric"]["__name__"] for entry in result}
         if names and not any(name == "ALERTS" or identify_metric(name).system for name in names):
             self.skipped.append(UnreadFile(source.name, UNKNOWN_METRIC))
@@ -177,6 +187,14 @@ class DocumentReader:
         return replace(
             series, times=times[by_time], values=series.values[by_row][by_time], sample_lines=lines
         )
+
+
+def are_zones_outdated(applied: Mapping[str, str], stated: Mapping[str, str], files: Iterable[str]) -> bool:
+    """Return whether files must be read again, because the stated zones are not those that were applied."""
+    changed = {name for name in {*applied, *stated} if applied.get(name) != stated.get(name)}
+    if changed == {TABLES}:
+        return any(file.lower().endswith(TABLE_SUFFIXES) for file in files)
+    return bool(changed)
 
 
 def _get_known_zone(text: str) -> str:
@@ -243,6 +261,8 @@ def _identify_series(series: Series, title: str) -> dict[str, str]:
         return labels | {"__name__": metric_name}
     if "alertname" in labels and not name.startswith("ALERTS"):
         return labels | {"__name__": "ALERTS"}
+    if _STATUS_PATTERN.fullmatch(name):
+        return labels
     words = re.findall(r"\w[\w:.-]*", name)
     known = [word for word in words if identify_metric(word).system]
     others = [word for word in words if word not in known]

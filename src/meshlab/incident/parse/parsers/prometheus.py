@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 
 GAP_STEP_FACTOR = 2.0
 """An interval between samples is a gap if it exceeds this multiple of the median step."""
+PER_SECOND_FIELD = "is_per_second"
+"""The field of a whole series that says whether its unit made it requests per second."""
 _MIN_TREND_SAMPLES = 4
 """A reversal starts a new segment only after this many samples. An earlier reversal counts as fluctuation."""
 _MAX_CHANGES = 20
@@ -199,7 +201,7 @@ def _parse_series(entry: Mapping[str, Any]) -> Iterator[LogRecord]:
         "", None, "notice", "prometheus", get_subject(labels), "sample", _make_series_fields(labels)
     )
     if metric.can_show_requests and labels.keys().isdisjoint(("le", "alertname")):
-        yield from _keep_samples(template, *select_finite(times, values))
+        yield from _keep_samples(template, *select_finite(times, values), bool(entry.get(PER_SECOND_FIELD)))
     if metric.is_progress:
         # A count of one type of peers, such as the trusted ones, is often zero.
         if labels.get("type", "all") in ("all", "total"):
@@ -208,7 +210,9 @@ def _parse_series(entry: Mapping[str, Any]) -> Iterator[LogRecord]:
         yield from parse_shifts(template, labels, *select_finite(times, values))
 
 
-def _keep_samples(template: LogRecord, times: np.ndarray, values: np.ndarray) -> Iterator[LogRecord]:
+def _keep_samples(
+    template: LogRecord, times: np.ndarray, values: np.ndarray, is_per_second: bool
+) -> Iterator[LogRecord]:
     """Yield one record with all samples, from which failed requests are counted. A statement can name it later."""
     if len(times) > 1:
         series = template.fields["series"]
@@ -217,7 +221,12 @@ def _keep_samples(template: LogRecord, times: np.ndarray, values: np.ndarray) ->
             text=f"{series} has {len(times):,} samples",
             timestamp=ParsedTimestamp(float(times[0]), 1e-3),
             level="debug",
-            fields={"sampled": selector, "offsets_s": (times - times[0]).tolist(), "values": values.tolist()},
+            fields={
+                "sampled": selector,
+                "offsets_s": (times - times[0]).tolist(),
+                "values": values.tolist(),
+                PER_SECOND_FIELD: is_per_second,
+            },
         )
 
 
