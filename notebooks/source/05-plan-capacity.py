@@ -14,33 +14,15 @@ cluster.cost()
 # A range means that the price is an estimate. Replace the largest ones with [your
 # invoices](../docs/capacity-planning.md) first, since every design below is priced in the same way.
 #
-# ## What can be bought?
-#
-# The search uses the [sites and offers](../docs/hosting.md) of the spec. If it has no offers, this example provider
-# stands in, with invented prices. A candidate site costs nothing until a design uses it. To price a replica near your
-# users, add a candidate site and its offers to the spec, and give `users` their `latency` to it.
-
-# %%
-spec = cluster.to_dict()
-site = f"example-site-{len(spec['sites']) + 1}"
-server = {"sites": [site], "storage": "7.68TB", "network_rate": "10Gbps", "delivery": "3d"}
-medium = {"name": "example-medium", "cores": 24, "memory": "128GiB", "monthly_cost": 600, **server}
-large = {"name": "example-large", "cores": 48, "memory": "768GiB", "monthly_cost": 1900, **server}
-offers = spec.get("offers", [medium, large])
-offered_in = {name for offer in offers for name in offer.get("sites", [])}
-new_sites = offered_in - {known["name"] for known in spec["sites"]}
-
-market = cluster
-for name in new_sites:
-    market = market.add_site(name, place="hosted", candidate=True, included_traffic="500TB")
-market = market.update(market.name, offers=offers)
-
-# %% [markdown]
 # ## Which designs are worth their price?
 #
 # The search varies each chain's replicas, sites, servers, clients and proxy. Without chains, it varies the nodes.
+# It uses the [sites and offers](../docs/hosting.md) of the spec. If there are no offers, an example provider stands in,
+# with invented prices. To price a replica near your users, add a candidate site and its offers to the spec, and give
+# `users` their `latency` to it.
 
 # %%
+market = cluster.with_inputs(example_offers=True)
 search = market.explore()
 search
 
@@ -62,84 +44,71 @@ search.plot()
 #
 # ## Pick one and save it
 #
-# Set `CHOICE` to any name in the table. `review().fixed` also applies the review's mechanical fixes. The example site
-# and offers are saved only if the design uses them; then replace them with real ones.
+# Set `CHOICE` to any name in the table. The example site and offers are saved only if the design uses them; then
+# replace them with real ones.
 
 # %%
 CHOICE = search.recommended or "today"
 
-design = search.design(CHOICE).review().fixed
-examples = {offer["name"]: offer for offer in (medium, large)}
-used = sorted(examples.keys() & {machine.offer for machine in design.machines})
-design = design.update(design.name, offers=spec.get("offers", [examples[name] for name in used] or None))
-for unused in new_sites & {candidate.name for candidate in design.candidates}:
-    design = design.update(design.name, users=spec.get("users")).remove(unused)
-
+design = search.design(CHOICE)
 design.save("../design.yaml")
 design.plot(color=search.changes(CHOICE))
 
 # %% [markdown]
-# Any machine that is new, or runs something else than today, is coloured. This is what the change buys:
+# Any machine that is new, or runs something else than today, is coloured.
+#
+# ## Can it promise 99.9 % a month?
 
 # %%
-meshlab.compare({"today": cluster, "chosen": design})
-
-# %% [markdown]
-# Here, N+1 capacity also covers CPU, memory and storage. So it is unknown while their sizes are assumed, and a design
-# lacks it if a disk is too small; the orders below correct that.
-# If the difference is worth its price, run `design.save()`, which writes `cluster.yaml`, and then run this notebook
-# again. Before a bring-up, confirm the new addresses and `design.gaps`. The cells below are about the cluster in
-# `cluster.yaml`.
-#
-# ## When must I order?
-#
-# `size_workers` looks for the orders that keep N+1 capacity for two years. It allows for the growth and the `demand`
-# in the spec. If it has no `demand`, the traffic is multiplied by `TRAFFIC` a year from now.
-
-# %%
-TRAFFIC = 2
-
-example = cluster.add_demand(at="12mo", scale=TRAFFIC).to_dict()["demand"]
-future = cluster.update(cluster.name, demand=spec.get("demand", example))
-sizing = future.size_workers("24mo")
-sizing
-
-# %% [markdown]
-# If there are orders, put the first *order by* date in your calendar: it allows for delivery and a chain's first
-# sync. `sizing.fixed` is the cluster with all orders.
-#
-# ## Can I promise 99.9 % a month?
-
-# %%
-promise = cluster.availability(objective=0.999)
+promise = design.availability(objective=0.999)
 promise
 
 # %% [markdown]
 # One long outage breaks a month's promise, even if the yearly average is good. Missing 8 % of the months means about
 # one refund a year. If that is too many, remove the main cause or promise less.
 #
+# ## What if traffic doubles?
+#
+# `size_workers` finds the orders that keep N+1 capacity, also for CPU, memory and storage. It allows for the growth and
+# the `demand` in the spec. Here, the traffic is also multiplied by `TRAFFIC` a year from now.
+
+# %%
+TRAFFIC = 2
+
+future = design.add_demand(at="12mo", scale=TRAFFIC)
+sizing = future.size_workers("24mo")
+sizing
+
+# %% [markdown]
+# Each *order by* date allows for delivery and a chain's first sync. This is only an experiment: if you expect that
+# traffic, state it as [`demand`](../docs/capacity-planning.md) in the spec, and the page below counts it too.
+#
 # ## Write the manager's page
 
 # %%
-report = future.report("../out/decision.html", "../out/decision.md", horizon="24mo")
+report = cluster.report("../out/decision.html", "../out/decision.md", against={CHOICE: design})
 report
 
 # %% [markdown]
-# Send `out/decision.html`. Its first page has the decision, the bill and the main risks, and each number links to its
-# method and sources.
+# Send `out/decision.html`. Its first page sets today against the design: what to order when, the cost once and per
+# month, the payback, and what users gain. Each number links to its method and sources.
 #
-# ## Your turn: what fills up first?
+# ## Take the first step
 #
-# `forecast()` gives the use of each resource over time, without the orders. These come closest to their limits.
+# The path leads to the design in stages. Each is a cluster that passes `check` against the one before, unless
+# `problems` says otherwise. If you keep today's design, there is no stage, and `first` is today's cluster.
 
 # %%
-forecast = future.capacity(horizon="24mo").forecast()
-forecast["percent"] = 100 * forecast["p50"] / forecast["limit"]
-used = forecast.groupby(["component", "resource"])["percent"].agg(["first", "max"])
-used.nlargest(5, "max").round().set_axis(["today (%)", "highest (%)"], axis="columns")
+path = search.path(CHOICE)
+path.round()
+
+# %%
+first = search.design(CHOICE, stage=min(path.index, default=None))
+first.save("../stage-1.yaml")
+first.check(against=cluster)
 
 # %% [markdown]
-# At 100 %, a resource runs out even without a failure, so the orders above can come earlier. Use `p90` for a cautious
-# plan. [Capacity planning](../docs/capacity-planning.md) also covers `headroom()` and the size of the control plane.
+# Once the page is approved, confirm the new addresses and `first.gaps`, and run `first.save()`, which writes
+# `cluster.yaml`. Keep `design.yaml` as the goal.
 #
 # Next: [bring it up](06-bring-it-up.ipynb).

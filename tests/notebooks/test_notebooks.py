@@ -230,7 +230,7 @@ def test_code_is_straight_and_never_saves_the_spec(script: ModuleType, name: str
     assert [node for node in ast.walk(code) if isinstance(node, branches) or getattr(node, "ifs", ())] == []
     assert re.findall(r"(?:from|import) meshlab.*", ast.unparse(code)) == ["import meshlab"]
     saved_files = re.findall(r"\.save\((.*?)\)", ast.unparse(code))
-    assert set(saved_files) <= {"'../design.yaml'", "'../out/statement.yaml'"}
+    assert set(saved_files) <= {"'../design.yaml'", "'../stage-1.yaml'", "'../out/statement.yaml'"}
 
 
 @pytest.mark.parametrize("name", STORY)
@@ -281,9 +281,7 @@ def test_changed_output_is_reported(script: ModuleType) -> None:
     committed = script.read_committed(PLANNING)
     current = script.read_committed(PLANNING)
     table = next(
-        c
-        for c in current.cells
-        if c.cell_type == "code" and "cluster.availability(" in c.source and c.outputs
+        c for c in current.cells if c.cell_type == "code" and ".availability(" in c.source and c.outputs
     )
     table.outputs[0].data["text/html"] = table.outputs[0].data["text/html"].replace("solana", "salona")
     assert any("text/html came out another way" in text for text in script.diff_notebooks(committed, current))

@@ -23,10 +23,10 @@ YEARS = 20_000
 
 @pytest.fixture(scope="module")
 def answers(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
-    """The notebook's variables, without the report and the forecast."""
+    """The notebook's variables if today's design is chosen, without the search and the report."""
     project = init_project(tmp_path_factory.mktemp("project"), "hardened").directory
-    cells = [cell for cell in read_code(project, "05") if "report" not in cell and "forecast" not in cell]
-    return run_code(project, cells) | {"project": project}
+    cells = [cell for cell in read_code(project, "05") if "promise = " in cell or "TRAFFIC = " in cell]
+    return run_code(project, ["import meshlab; design = cluster = meshlab.load()", *cells])
 
 
 def assert_matches_sampler(probability: float, cluster: Any, chain: str, objective: float) -> None:
@@ -65,22 +65,16 @@ def test_the_chance_of_missing_three_nines_matches_the_sampler(answers: dict[str
     assert_matches_sampler(probability, answers["cluster"], chain, 0.999)
 
 
-def test_the_chosen_design_is_saved_beside_the_spec(answers: dict[str, Any]) -> None:
-    spec = answers["project"] / "cluster.yaml"
-    saved = meshlab.load(spec.with_name("design.yaml"))
-    figures = answers["search"].frontier().loc[answers["CHOICE"]]
-    assert saved.cost().total_usd_per_month == pytest.approx(figures["usd_per_month"])
-    assert not saved.candidates
-    offers = {offer["name"] for offer in saved.to_dict().get("offers", ())}
-    assert offers == {machine.offer for machine in saved.machines if machine.offer}
-
-
 def test_the_design_for_the_reference_survives_the_loss_of_any_machine(tmp_path: Path) -> None:
     project = init_project(tmp_path, "reference").directory
-    cells = read_code(project, "05")
-    last = next(number for number, cell in enumerate(cells) if "design.save" in cell)
-    run_code(project, cells[: last + 1])
-    design = meshlab.load(project / "design.yaml")
+    answers = run_code(project, read_code(project, "05"))
+    design, first = (meshlab.load(project / name) for name in ("design.yaml", "stage-1.yaml"))
+    bills = answers["path"]["usd_per_month"]
+    for cluster, usd in ((first, bills.iloc[0]), (design, bills.iloc[-1])):
+        assert cluster.cost().total_usd_per_month == pytest.approx(usd)
+        assert not cluster.candidates
+    assert f"{bills.iloc[-1]:,.0f} USD" in answers["report"].title
+    assert "demand" not in (project / "out/decision.md").read_text().partition("## Decision")[0]
     assert meshlab.load(project / "cluster.yaml").workloads != design.workloads
     for machine in design.machines:
         assert design.fail(machine).to_frame().loc[list(CHAINS), "serving"].all()

@@ -106,14 +106,3 @@ def test_only_a_workload_that_runs_the_old_image_is_upgraded(tmp_path: Path) -> 
     variables["cluster"].remove("tron").save()
     variables = plan_upgrade(tmp_path)
     assert variables["live"] == variables["cluster"]
-
-
-def test_the_demand_and_the_offers_of_the_spec_replace_the_examples(tmp_path: Path) -> None:
-    cluster = meshlab.load("starter").add_demand(at="6mo", scale=1.1)
-    cluster = cluster.add_site("tyo", place="hosted", candidate=True)
-    offer = {"name": "own", "sites": ["tyo"], "cores": 8, "memory": "32GiB", "storage": "1TB"}
-    cluster.update(cluster.name, offers=[offer | {"monthly_cost": 90}]).save(tmp_path / "cluster.yaml")
-    init_project(tmp_path)
-    cells = (cell for cell in read_code(tmp_path, "05") if "market = " in cell or "TRAFFIC = " in cell)
-    variables = run_code(tmp_path, ["import meshlab; cluster = meshlab.load()", *cells])
-    assert variables["market"] == variables["future"] == variables["cluster"]

@@ -106,7 +106,7 @@ def report(
             load=load,
             service=service,
             seed=seed,
-            baseline_samples=samples,
+            samples=samples,
             log_progress=verbose or as_json,
         )
     with errors_as_options(), progress_bar("planning") as progress:
