@@ -57,6 +57,24 @@ def test_an_overloaded_chain_does_not_strip_another(two_chains, budget):
     assert search.design(search.recommended)["solana"].replicas == 2
 
 
+def test_a_hopeless_chain_keeps_its_replicas(two_chains):
+    cluster = two_chains.remove("solana", "worker-1", "worker-4")
+    cluster = cluster.update(
+        "tron", requests_per_second=180_000, max_requests_per_second=2000, request_retries=2
+    )
+    assert cluster.explore(horizon=HORIZON).recommended == "today"
+
+
+@pytest.mark.parametrize(("saving_usd", "is_replaced"), [(30, False), (600, True)])
+def test_a_server_is_replaced_only_if_that_pays_back_within_the_horizon(two_chains, saving_usd, is_replaced):
+    cluster = two_chains.remove("solana", "worker-1", "worker-4").update("dc-1", place="hosted", uplinks=None)
+    cluster = cluster.update("tron", requests_per_second=600, max_requests_per_second=2000)
+    cluster = cluster.update("worker-3", monthly_cost=900).update("worker-6", monthly_cost=900)
+    search = with_offers(cluster, LARGE | {"monthly_cost": 900 - saving_usd}).explore(horizon="12mo")
+    assert (search.recommended != "today") is is_replaced
+    assert search.frontier().loc[search.recommended, "payback_months"] < 12
+
+
 @pytest.mark.nightly
 def test_the_rate_to_measure_is_not_that_of_another_chain(two_chains):
     failed = two_chains.availability(service="tron").to_frame().loc["tron", "failed_request_fraction"]

@@ -4,6 +4,7 @@ It shares the models of cost and of requests with `explore`, but neither the gen
 """
 
 from dataclasses import replace
+from functools import cache
 from itertools import combinations_with_replacement, product
 from typing import NamedTuple
 
@@ -14,6 +15,8 @@ from meshlab.capacity.cost.bill import compute_monthly_total
 from meshlab.capacity.cost.offers import build_machine, list_offers
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.forecast.fits import fits
+from meshlab.capacity.purchasing.lead_times import count_sync_days
+from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.components.workload import Proxy
 from meshlab.simulate.availability.long_run import estimate_chain_year
 from support.design_problems import GROUPS, build_problem
@@ -89,19 +92,48 @@ def build(original, layouts):
     return topology.without(*(worker.name for worker in original.workers))
 
 
+def price_move(original, design, layouts):
+    """Return the setup fees, and the rent of today's servers until their successors have synced."""
+    usd = 0.0
+    for role, (replicas, _) in layouts.items():
+        offers = [offer for _, offer, _ in replicas]
+        old = original.machine(original.workload(role).machines[0])
+        is_like_old = [
+            (site, offer.name, other) == (old.site, "offer-1", False) for site, offer, other in replicas
+        ]
+        if any(is_like_old):
+            del offers[is_like_old.index(True)]
+        else:
+            members = [workload for workload in design.workloads if workload.role == role]
+            syncs = (estimate_recovery(design, w, name).unattended for w in members for name in w.machines)
+            usd += old.monthly_cost * max(map(count_sync_days, syncs)) * 12 / 365
+        usd += sum(offer.setup_cost for offer in offers)
+    return usd
+
+
+@cache
+def solve(seed):
+    """Return a problem, and the figures of each of its designs with the price of the move to it."""
+    shape = SHAPES[seed % len(SHAPES)]
+    cluster = build_problem(seed, shape.roles, shape.sites, shape.offers, shape.max_busy_replicas)
+    return cluster, shape, list(search_exhaustively(cluster, shape))
+
+
 def search_exhaustively(cluster, shape):
     original = cluster.topology
     sampler = PriceSampler(20_000, 0, topology=original)
     for layouts in product(*(iter_layouts(original, role, shape) for role in shape.roles)):
-        design = build(original, dict(zip(shape.roles, layouts, strict=True)))
+        by_role = dict(zip(shape.roles, layouts, strict=True))
+        design = build(original, by_role)
         if all(fit.fits for fit in fits(design)):
             years = [estimate_chain_year(design, role) for role in shape.roles]
-            yield Figures(
+            figures = Figures(
                 compute_monthly_total(design, sampler).monthly.mid,
                 sum(year.rate * year.failed_fraction for year in years) / sum(year.rate for year in years),
                 1000 * max(p99_s for year in years for p99_s in year.p99_by_group.values()),
                 *(1000 * sum(year.p99_by_group[group] for year in years) for group in GROUPS),
             )
+            yield figures, price_move(original, design, by_role)
 
 
 def beats(design, other):
@@ -140,9 +172,8 @@ def measure_saved(cluster, roles):
 )
 @pytest.mark.long
 def test_no_design_is_five_percent_cheaper_or_better(seed, tmp_path):
-    shape = SHAPES[seed % len(SHAPES)]
-    cluster = build_problem(seed, shape.roles, shape.sites, shape.offers, shape.max_busy_replicas)
-    designs = list(search_exhaustively(cluster, shape))
+    cluster, shape, priced = solve(seed)
+    designs = [figures for figures, _ in priced]
     budget = sorted(design.usd for design in designs)[len(designs) // 3]
     search = cluster.explore(budget=budget)
     frontier = {name: read_figures(row, shape.roles) for name, row in search.frontier().iterrows()}
@@ -158,3 +189,48 @@ def test_no_design_is_five_percent_cheaper_or_better(seed, tmp_path):
     assert measure_saved(saved, shape.roles) == pytest.approx(recommended, rel=1e-9)
     assert "error" not in set(saved.review().to_frame()["severity"])
     assert len(saved.plan().to_frame())
+
+
+ONE_CHAIN_SEEDS = [seed for seed in range(30) if len(SHAPES[seed % len(SHAPES)].roles) == 1]
+
+
+@pytest.mark.parametrize(
+    "seed", [pytest.param(seed, marks=pytest.mark.nightly if seed else ()) for seed in ONE_CHAIN_SEEDS]
+)
+@pytest.mark.long
+def test_no_design_keeps_a_promise_for_less_with_the_price_of_moving(seed):
+    cluster, shape, priced = solve(seed)
+    months = (3, 12)[seed % 2]
+    allowed = 1.05 * sorted(figures.failed for figures, _ in priced)[len(priced) // 2]
+    lowest_usd = min(figures.usd + once / months for figures, once in priced if figures.failed <= allowed)
+
+    search = cluster.explore(min_availability={shape.roles[0]: 1 - allowed}, horizon=f"{months}mo")
+    chosen = search.frontier().loc[search.recommended]
+    assert chosen["failed_request_fraction"] <= allowed
+    assert chosen["usd_per_month"] + chosen["usd_once"] / months <= 1.01 * lowest_usd
+    assert not any(search.path(search.recommended)["problems"])
+
+
+@pytest.mark.parametrize("seed", ONE_CHAIN_SEEDS[:6])
+@pytest.mark.nightly
+def test_neither_a_larger_budget_nor_a_further_offer_makes_the_answer_worse(seed):
+    cluster, _, priced = solve(seed)
+    prices = sorted(figures.usd for figures, _ in priced)
+    small, large = prices[len(prices) // 2], prices[-1]
+    fewer_offers = cluster.update(cluster.name, offers=cluster.to_dict()["offers"][:1])
+
+    def read_recommendation(design, **limits):
+        search = design.explore(**limits)
+        return search.frontier().loc[search.recommended]
+
+    rows = [
+        read_recommendation(design, budget=budget)
+        for design, budget in ((fewer_offers, large), (cluster, small), (cluster, large))
+    ]
+    *others, best = (row["failed_request_fraction"] for row in rows)
+    assert best <= 1.03 * min(others)
+
+    before, after = map(read_recommendation, (fewer_offers, cluster))
+    if before["n_plus_one"]:  # Otherwise, the offer may be what makes N+1 possible.
+        usd_before, usd_after = (row["usd_per_month"] + row["usd_once"] / 24 for row in (before, after))
+        assert usd_after <= usd_before + 1

@@ -102,5 +102,6 @@ def _draw_offer(rng, number, sites):
         "memory": f"{memory_gib}GiB",
         "storage": f"{disk_tb}TB",
         "network-rate": "10Gbps",
-        "monthly-cost": round(usd * rng.uniform(0.75, 1.3)),
+        "monthly-cost": (monthly_usd := round(usd * rng.uniform(0.75, 1.3))),
+        "setup-cost": monthly_usd % 3 * 400,
     }

@@ -40,8 +40,11 @@ _EXPANSION_TOLERANCE = 0.05
 _MIN_TRIALS = 150
 _TRIALS_PER_SITE = 30
 _MAX_TRIALS = 1_000
+_FULL_EFFORT_REPLICAS = 6
 _OVERLOADED = 0.01
 """A layout that fails a larger share of its requests is of little interest, so its steps are tried last."""
+_HOPELESS = 0.5
+"""If every layout fails a larger share, the demand is beyond the search, and probably a mistake."""
 _MAX_BETTER_SITES = 4
 """A server is not tried further if so many other sites have a better one."""
 
@@ -75,6 +78,11 @@ class ChainTrials:
     steps: tuple[Trial, ...]
     eligible: Mapping[Layout, Trial]
     is_complete: bool
+
+
+def scale_effort(count: int, layout: Layout) -> int:
+    """Return how many of some designs to score. For a large chain, each takes longer and one step changes less."""
+    return math.ceil(count * min(_FULL_EFFORT_REPLICAS / len(layout.replicas), 1.0) ** 2)
 
 
 def without_chains(topology: Topology, chains: Iterable[str]) -> Topology:
@@ -138,7 +146,7 @@ class LocalSearch:
             self._try(layout)
         site_count = len({server.machine.site for server in servers})
         further_trials = min(max(_TRIALS_PER_SITE * site_count, _MIN_TRIALS), _MAX_TRIALS)
-        limit = len(self._trials) + further_trials
+        limit = len(self._trials) + scale_effort(further_trials, options.today)
         expanded = {options.today}
         while True:
             trials = tuple(filter(None, self._trials.values()))
@@ -167,8 +175,9 @@ class LocalSearch:
             return [trial for trial in closest if self._scorer.keeps_promise(self._chain, trial.score.year)]
         fewest = min(trial.score.year.failed_fraction for trial in closest)
         best = [trial for trial in closest if trial.score.year.failed_fraction <= fewest * NO_WORSE]
-        # If no change helps, the chain is not made cheaper either: it may fail nearly every request.
-        return [trial for trial in best if trial.layout == self._options.today] or best
+        # If no change helps, or none ends an overload, the chain is not made cheaper either.
+        unchanged = (t for t in (closest if fewest > _HOPELESS else best) if t.layout == self._options.today)
+        return list(unchanged) or best
 
     def _try(self, layout: Layout) -> Trial | None:
         """Return a layout's trial; None if its replicas do not fit, or its failed requests are unknown."""

@@ -41,6 +41,7 @@ from meshlab.capacity.explore.chains.local_search import (
     Trial,
     list_known_shortages,
     list_shortages,
+    scale_effort,
 )
 from meshlab.capacity.explore.chains.scores import ScoredDesign, Scorer, build_scorer, is_slower, rate_groups
 from meshlab.capacity.explore.designs import CURRENT_DESIGN_NAME
@@ -331,7 +332,8 @@ class _Search:
             Point(item.get_usd(site_costs), item.values, moving_usd=item.moving_usd) for item in combinations
         ]
         tolerance = FRONTIER_TOLERANCE
-        while len(kept := select_front(points, Tolerance(0.0, tolerance))) > _MAX_FINALISTS and tolerance < 1:
+        limit = min(scale_effort(_MAX_FINALISTS, result.options.today) for result in results)
+        while len(kept := select_front(points, Tolerance(0.0, tolerance))) > limit and tolerance < 1:
             tolerance *= 1.25
         current = Combination()
         for result in results:
