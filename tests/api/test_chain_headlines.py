@@ -6,7 +6,6 @@ import pytest
 
 import meshlab
 from meshlab.api.result import format_seconds
-from meshlab.base.messages.warning_note import WarningNote
 from meshlab.capacity.chains import summarize_chains
 from meshlab.capacity.report.consequences import Consequence
 from meshlab.model.reference_date import today
@@ -119,13 +118,6 @@ def test_request_capacity_that_the_orders_raise_is_no_further_risk() -> None:
     report = busy.report(horizon="24mo")
     assert busy.size_workers("24mo").fixed["ethereum"].replicas > 4
     assert Consequence.EXHAUSTION not in [risk.consequence for risk in report._report.summary.risks]
-
-
-def test_the_search_warns_when_it_removes_a_proxy() -> None:
-    narrow = build_pair().update("ethereum", proxy={"max-in-flight": 4})
-    search = narrow.explore()
-    assert search.design(search.recommended)["ethereum"].proxy is None
-    assert [note for note in search.notes if isinstance(note, WarningNote) and "`simulate`" in note]
 
 
 def test_users_in_no_group_are_in_the_summary_and_the_diagram() -> None:

@@ -7,10 +7,10 @@ import json
 import pytest
 
 import meshlab
-from meshlab.capacity.explore import explore
 from meshlab.capacity.explore.dimensions import select_dimensions
 from meshlab.capacity.explore.voters import get_placement, list_placements, with_placement
 from meshlab.model import InputError, MeshlabError
+from support.searches import get_designs
 
 STARTER = meshlab.starter()
 MOVED = STARTER.update("cp-3", site="on-prem")
@@ -125,26 +125,23 @@ def test_invalid_placements_are_refused(varied: list[str]) -> None:
 
 @pytest.mark.long
 def test_one_voter_per_site_survives_a_site_but_needs_longer_timers() -> None:
-    topology = add_third_site(nat=False, latency="60ms").topology
-    result = explore(topology, ["voters=colo+cloud+on-prem"], samples=500, baseline_samples=500)
-    today, spread = (candidate.voters for candidate in result.designs)
-    assert (today.critical_sites, today.heartbeat_s) == (("cloud",), 0.1)
-    assert (spread.critical_sites, spread.heartbeat_s, spread.election_timeout_s) == ((), 0.2, 2.0)
-    assert spread.worst == ("cp-3", pytest.approx(4 * 0.06, rel=0.05))
-    assert spread.best[1] < 0.14
-    assert result.designs[1].rejected is None
-    json.dumps(result.to_dict(), allow_nan=False)
+    search = add_third_site(nat=False, latency="60ms").explore(voters="colo+cloud+on-prem", samples=500)
+    (_, today), (_, spread) = search.to_frame().iterrows()
+    assert (today.critical_sites, today.heartbeat_ms) == ("cloud", 100)
+    assert (spread.critical_sites, spread.heartbeat_ms, spread.election_timeout_ms) == ("", 200, 2000)
+    assert (spread.worst_leader, spread.worst_leader_p99_ms) == ("cp-3", pytest.approx(4 * 60, rel=0.05))
+    assert spread.best_leader_p99_ms < 140
+    assert not spread.verdict.startswith("rejected")
+    json.dumps(search.to_dict(), allow_nan=False)
 
 
 @pytest.mark.long
 def test_voters_that_cannot_connect_are_rejected() -> None:
-    varied = ["voters=cloud+on-prem+colo,colo"]
-    result = explore(add_third_site(nat=True).topology, varied, samples=200, baseline_samples=200)
-    assert [candidate.rejected.constraint for candidate in result.designs[1:]] == ["network", "network"]
+    search = add_third_site(nat=True).explore(voters=["cloud+on-prem+colo", "colo"], samples=200)
+    assert list(search.to_frame()["verdict"][1:]) == ["rejected: network"] * 2
 
 
 @pytest.mark.long
 def test_workload_that_starts_later_rejects_no_placement() -> None:
-    topology = STARTER.add_workload("sol", role="solana", starts="12mo").topology
-    result = explore(topology, ["voters=on-prem"], samples=200, baseline_samples=200)
-    assert [candidate.rejected for candidate in result.designs] == [None, None]
+    search = STARTER.add_workload("sol", role="solana", starts="12mo").explore(voters="on-prem", samples=200)
+    assert [design["rejected"] for design in get_designs(search).values()] == [None, None]

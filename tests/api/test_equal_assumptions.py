@@ -8,10 +8,11 @@ from datetime import date
 import pytest
 
 import meshlab
-from meshlab.capacity.explore import Limits, explore
+from meshlab.api.analysis.check import ChangeChecker
 from meshlab.capacity.explore.regions import spread_over_regions
 from meshlab.capacity.forecast.exhaustion import list_exhaustions
 from meshlab.model.network.internet import get_internet_routes
+from support.searches import get_designs
 
 REFERENCE = meshlab.reference()
 SYSTEM_DISK = {"name": "sda", "size": "480GB", "medium": "ssd", "system": True}
@@ -60,35 +61,31 @@ def test_headroom_counts_the_space_for_local_volumes():
     assert cluster.headroom("db").to_frame().loc["db", "replicas"] == 2
 
 
-def test_explore_recommends_the_best_design_that_passes_the_check():
+def test_explore_recommends_the_best_design_that_passes_the_check(monkeypatch):
     def recommend(rejected_worker_counts):
-        return explore(
-            REFERENCE,
-            ["spare-workers=0,1,2"],
-            limits=Limits(horizon=12),
-            samples=200,
-            baseline_samples=200,
-            list_problems=lambda design: ["no"] * (len(design.workers) in rejected_worker_counts),
-        )
+        def list_problems(_, design):
+            return ["no"] * (len(design.workers) in rejected_worker_counts)
+
+        monkeypatch.setattr(ChangeChecker, "list_problems", list_problems)
+        return REFERENCE.explore(spare_workers=[0, 1, 2], budget=9000, horizon="12mo", samples=200)
 
     result = recommend({4})
-    assert result.recommendation.design == "spare-workers=2"
-    assert result["spare-workers=1"].rejected.constraint == "check"
-    assert recommend({4, 5}).recommendation.design == "today"
+    assert result.recommended == "spare-workers=2"
+    assert result.to_frame().loc["spare-workers=1", "verdict"] == "rejected: check"
+    assert recommend({4, 5}).recommended == "today"
 
 
 def test_explore_does_not_meet_a_limit_with_a_design_that_check_rejects():
     result = REFERENCE.explore(
         zones=[3, "regions"], min_availability={"etcd": 0.999999}, horizon="12mo", samples=200
     )
-    regions = result.exploration["zones=regions"]
-    assert (result.recommended, regions.rejected.constraint) == (None, "check")
+    assert (result.recommended, get_designs(result)["zones=regions"]["missed"]) == (None, ["check"])
 
 
 def test_a_generic_estimate_does_not_reject_the_fix():
     lab = meshlab.new_cluster("lab", cores=8, memory="32GiB")
-    today = explore(lab, ["masters=3"], limits=Limits(horizon=120), samples=200, baseline_samples=200).today
-    assert today.measures.exhaustion_quantile(0.1) < 120 and not today.rejected
+    today = get_designs(lab.explore(masters=3, horizon="120mo", samples=200))["today"]
+    assert today["exhausted_after_months"]["p10"] < 120 and not today["rejected"]
 
 
 def import_node(tmp_path, image, *args):

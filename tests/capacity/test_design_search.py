@@ -105,7 +105,7 @@ def test_a_promise_gets_the_cheapest_design_that_keeps_it(market, search):
 def test_common_causes_leave_an_extreme_promise_without_a_design():
     result = build_hosted_cluster().explore(min_availability={"ethereum": 0.999999})
     assert result.recommended is None and result.win_share is None
-    assert result.to_dict()["recommendation"]["nearest"]["misses"] == ("min-availability ethereum",)
+    assert result.to_dict()["recommendation"]["nearest"]["misses"] == ["min-availability ethereum"]
     with pytest.raises(meshlab.InputError):
         result.design(result.recommended)
 
@@ -131,7 +131,7 @@ def test_a_small_budget_returns_the_idle_servers():
 def test_the_json_document_keeps_its_keys_and_gains_the_frontier(market, search):
     document = json.loads(json.dumps(search.to_dict(), allow_nan=False))
     stated = market.explore(masters=[3], samples=100).to_dict()
-    assert document.keys() - stated.keys() == {"frontier", "steps", "certainty"}
+    assert document.keys() == stated.keys() >= {"designs", "n_plus_one", "frontier", "steps", "certainty"}
     assert document["designs"][0].keys() == stated["designs"][0].keys()
     assert document["recommendation"]["design"] == search.recommended
 

@@ -1,4 +1,4 @@
-"""Invariants of design exploration, and the Pareto front against a naive implementation."""
+"""The search of stated dimensions, and the models behind its variants."""
 
 from __future__ import annotations
 
@@ -12,35 +12,28 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+import meshlab
 from fakes.priced_clusters import make_busy_reference
-from meshlab.capacity.cost import monthly_cost
-from meshlab.capacity.explore import DIMENSIONS, Exploration, Limits, explore, parse_limits
+from meshlab.api.analysis.explore import search_designs
+from meshlab.capacity.explore import DIMENSIONS, parse_limits
 from meshlab.capacity.explore.data_centre import erlang_loss, with_blockchain_replicas, with_spare_workers
 from meshlab.capacity.explore.designs import generate_designs
 from meshlab.capacity.explore.dimensions import select_dimensions
 from meshlab.capacity.explore.measures import DesignMeasurer
-from meshlab.capacity.explore.pareto import compute_objectives, find_dominators
 from meshlab.model import Distribution, InputError, MachineGroup, Reliability, Topology, UnknownComponent
 from meshlab.model.inputs import Inputs
 from meshlab.model.profiles import CHAINS
 from meshlab.model.reference_date import today
 from meshlab.model.spec import reference
 from meshlab.simulate.availability import availability
-from meshlab.simulate.latency import latency
 from support.forecasts import forecast
+from support.searches import get_designs
 
 YEAR = 31_557_600.0
 SMALL_SEARCH = ["masters=3,5", "zones=3,regions", "chain-replicas=1,2", "spare-workers=0,1", "tor=shared,own"]
 
-YEAR_AHEAD = Limits(horizon=12.0)
-"""The reference design meets this horizon; worker-1's memory may run out within two years."""
-UNCONSTRAINED = Limits(horizon=0.0)
-"""With a horizon, the data centre's uplink would rule out a second replica of every chain."""
-
-
-@pytest.fixture(scope="module")
-def exploration() -> Exploration:
-    return explore(reference(), SMALL_SEARCH, limits=UNCONSTRAINED, samples=400)
+REFERENCE = meshlab.reference()
+NO_LIMITS = {"budget": None, "min_availability": (), "max_latency": (), "load": 0, "service": "", "seed": 0}
 
 
 def with_only_machine_failures(topology: Topology, rate: float, repair: float) -> Topology:
@@ -54,74 +47,35 @@ def with_only_machine_failures(topology: Topology, rate: float, repair: float) -
 
 
 def compute_unavailability(topology: Topology, service: str) -> float:
-    return DesignMeasurer(200, 0).measure_downtime(topology)[service].point
+    return availability(topology, service, top=0, samples=1)[service].unavailability
 
 
-def test_result_is_independent_of_option_order(exploration: Exploration) -> None:
-    reordered = explore(reference(), list(reversed(SMALL_SEARCH)), limits=UNCONSTRAINED, samples=400)
-    assert reordered.to_dict() == exploration.to_dict()
-
-
-def test_explore_does_not_modify_topology() -> None:
-    cluster = reference()
-    explore(cluster, ["masters=5", "vault=workers"], samples=200)
-    assert cluster == reference()
-
-
-def test_pareto_front_matches_naive_comparison(exploration: Exploration) -> None:
-    feasible = [candidate for candidate in exploration.designs[1:] if candidate.rejected is None]
-    assert (
-        exploration.today.front == exploration.base.front
-    )  # the refined baseline represents the current design
-    points = compute_objectives([candidate.measures for candidate in feasible], exploration.services)
-
-    def is_dominated(i: int) -> bool:
-        for j, other in enumerate(points):
-            no_worse = all(b <= a for a, b in zip(points[i], other, strict=True))
-            better = any(b < a for a, b in zip(points[i], other, strict=True))
-            if j != i and no_worse and better:
-                return True
-        return False
-
-    assert [not candidate.front for candidate in feasible] == [is_dominated(i) for i in range(len(points))]
-    assert not any(candidate.front for candidate in exploration.designs if candidate.rejected)
-
-
-def test_dominator_is_on_front_and_no_worse(exploration: Exploration) -> None:
-    points = dict(
-        zip(
-            (candidate.design.name for candidate in exploration.designs),
-            compute_objectives(
-                [candidate.measures for candidate in exploration.designs], exploration.services
-            ),
-            strict=True,
-        )
+def test_result_is_independent_of_option_order() -> None:
+    varied = ["masters=3,5", "disk=gp3,io2"]
+    first, second = (
+        search_designs(reference(), order, horizon_s=YEAR, samples=200, **NO_LIMITS).to_dict()
+        for order in (varied, varied[::-1])
     )
-    dominated = [candidate for candidate in exploration.designs if candidate.dominated_by]
-    assert dominated
-    for candidate in dominated:
-        assert exploration[str(candidate.dominated_by)].front
-        assert all(
-            a <= b
-            for a, b in zip(points[str(candidate.dominated_by)], points[candidate.design.name], strict=True)
-        )
+    assert first == second
 
 
-@given(st.lists(st.tuples(*[st.integers(0, 3)] * 3), min_size=1, max_size=12))
-@settings(max_examples=100, deadline=None)
-def test_front_of_random_points_is_not_dominated(points: list[tuple[int, ...]]) -> None:
-    table = [tuple(float(x) for x in point) for point in points]
-    dominated_by = find_dominators(table)
-    for i, dominator in enumerate(dominated_by):
-        better = [
-            j
-            for j, other in enumerate(table)
-            if other != table[i] and all(a <= b for a, b in zip(other, table[i], strict=True))
-        ]
-        assert (dominator is None) == (not better)
-        if dominator is not None:
-            assert dominator in better
-            assert dominated_by[dominator] is None
+def test_variants_have_a_frontier_with_prices_and_a_path() -> None:
+    search = REFERENCE.explore(masters=[3, 5], spare_workers=[0, 1], horizon="12mo", samples=200)
+    frontier = search.frontier()
+    assert list(frontier.index) == ["today", "spare-workers=1"], (
+        "the region's outages dwarf those of two nodes"
+    )
+    assert search.recommended == "today" and search.next_step == "spare-workers=1"
+    price = search.path("spare-workers=1")["usd_once"].sum()
+    assert frontier["usd_once"].tolist() == [0, pytest.approx(price)] and price > 10_000
+    assert len(search.design("spare-workers=1", stage=1).workers) == 4
+
+
+def test_a_worker_that_no_service_needs_is_returned() -> None:
+    cluster = meshlab.new_cluster("lab", workers=5, cores=8, memory="16GiB", monthly_cost=40)
+    search = cluster.add_workload("shop", replicas=4, memory="2GiB").explore(workers=[4, 5], samples=200)
+    assert search.recommended == "workers=4"
+    assert search.frontier().loc["workers=4", ["extra_usd_per_month", "payback_months"]].tolist() == [-40, 0]
 
 
 @pytest.mark.long
@@ -155,28 +109,10 @@ def test_second_replica_never_lowers_availability(machine: float, site: float, t
         assert compute_unavailability(twice, chain) <= compute_unavailability(once, chain)
 
 
-def test_dedicated_switches_reduce_replica_downtime(exploration: Exploration) -> None:
-    dedicated = exploration["chain-replicas=2, tor=own"]
-    shared = exploration["chain-replicas=2, tor=shared"]
-    for chain in ("solana", "ethereum", "tron"):
-        assert dedicated.measures.downtime[chain].point < shared.measures.downtime[chain].point
-
-
-def test_cost_is_positive_and_rises_with_machines(exploration: Exploration) -> None:
-    for candidate in exploration.designs:
-        assert float(candidate.measures.cost.min()) > 0
-    for name in ("masters=5, tor=shared", "chain-replicas=2, tor=shared"):
-        assert (exploration[name].measures.cost > exploration.base.measures.cost).all()
-
-
-def test_current_design_matches_other_commands() -> None:
-    today = explore(reference(), ["masters=3"], samples=4_000).today
-    exact = availability(reference())
-    for service, downtime in today.measures.downtime.items():
-        assert downtime.point == pytest.approx(exact[service].unavailability, rel=1e-9)
-    *_, total = monthly_cost(reference())
-    shown = [today.measures.cost_quantile(p) for p in (0.05, 0.5, 0.95)]
-    assert shown == pytest.approx([total.monthly.low, total.monthly.mid, total.monthly.high])
+def test_dedicated_switches_reduce_replica_downtime() -> None:
+    replicated = with_blockchain_replicas(reference(), "2")
+    dedicated, shared = (DIMENSIONS["tor"].change(replicated, value) for value in ("own", "shared"))
+    assert compute_unavailability(dedicated, "tron") < compute_unavailability(shared, "tron")
 
 
 def test_three_regions_get_latencies_and_timers() -> None:
@@ -240,65 +176,52 @@ def test_repair_time_with_spare_matches_simulation() -> None:
 
 
 def test_rejections_name_limit_and_value() -> None:
-    def find_reasons(**options: Any) -> dict[str, str]:
-        constraints = parse_limits(
-            options.get("horizon", 12.0),
-            options.get("budget"),
-            options.get("least", []),
-            options.get("most", []),
-            ("etcd", "kubernetes-api"),
-        )
-        result = explore(reference(), ["zones=1,3,regions"], limits=constraints, samples=400)
-        return {
-            candidate.design.name: candidate.rejected.reason
-            for candidate in result.designs
-            if candidate.rejected
-        }
+    def find_reasons(horizon: str = "12mo", **options: Any) -> dict[str, str]:
+        search = REFERENCE.explore(zones=[1, 3, "regions"], horizon=horizon, samples=400, **options)
+        designs = get_designs(search).items()
+        return {name: design["rejected"]["reason"] for name, design in designs if design["rejected"]}
 
-    assert "(22 minutes" in find_reasons(least=["etcd=0.99998"])["zones=1"]
-    assert set(find_reasons(most=["etcd-put=20ms"])) == {"zones=regions"}
+    assert "is down 21." in find_reasons(min_availability={"etcd": 0.99998})["zones=1"]
+    assert set(find_reasons(max_latency={"etcd-put": "20ms"})) == {"zones=regions"}
     assert "budget of 100" in find_reasons(budget=100.0)["today"]
-    assert "120-month horizon" in find_reasons(horizon=120.0)["today"]
+    assert "120-month horizon" in find_reasons(horizon="120mo")["today"]
+
+
+def test_the_closest_design_misses_the_fewest_limits() -> None:
+    search = make_busy_reference().explore(masters=[3, 5], spare_workers=[0, 1], budget=2_385, samples=400)
+    nearest = search.to_dict()["recommendation"]["nearest"]
+    assert search.recommended is None
+    assert (nearest["design"], nearest["misses"]) == ("today", ["horizon", "n+1"])
+    assert all(reason in search.title for reason in nearest["reasons"])
 
 
 def test_capacity_shortfall_rejects_design() -> None:
-    cluster = reference()
-    small = cluster.with_component(replace(cluster.machine("worker-1"), memory=2.0**34))
-    result = explore(small, ["masters=3"], samples=200)
-    rejected = result.today.rejected
-    assert rejected is not None
-    assert (rejected.constraint, rejected.limit) == ("fits", 2.0**34)
-    assert result.recommendation.design is None
+    search = REFERENCE.update("worker-1", memory="16GiB").explore(masters=3, samples=200)
+    rejected = get_designs(search)["today"]["rejected"]
+    assert (rejected["constraint"], rejected["limit"]) == ("fits", 2.0**34)
+    assert search.recommended is None
 
 
-def test_only_feasible_design_is_recommended() -> None:
-    constraints = parse_limits(12, None, ["etcd=0.999999"], [], ("etcd",))
-    advice = explore(
-        reference(), ["zones=3,regions", "masters=3,5"], limits=constraints, samples=400
-    ).recommendation
-    assert advice.design == "zones=regions"
-    assert "misses a requirement" in advice.why
-    assert advice.comparison is not None
-    assert advice.comparison.saved["etcd"].low > 0
-    assert advice.comparison.p99_change_s["etcd-put"].low > 0.1  # the slowdown is reported
+def test_a_promise_or_a_budget_buys_more_voters_where_they_help() -> None:
+    cluster = meshlab.new_cluster("lab", cores=8, memory="16GiB", monthly_cost=40)
+    for machine in cluster.control_plane:
+        cluster = cluster.update(machine.name, fails="12/y", fails_between=None, repair="8h")
+
+    def explore(**limits: Any) -> Any:
+        return cluster.explore(masters=[3, 5], samples=200, **limits)
+
+    assert explore().recommended == "today"
+    assert explore(budget=10_000).recommended == "masters=5"
+    promised = explore(min_availability={"etcd": 0.9998})
+    assert promised.recommended == "masters=5" and "no clear difference" not in promised.title
 
 
-def test_unaccepted_regression_is_not_recommended() -> None:
-    advice = explore(reference(), ["zones=3,regions"], limits=YEAR_AHEAD, samples=400).recommendation
-    assert advice.design == "today"
-    [multi_region] = advice.alternatives
-    assert "--max-latency" in multi_region.why
-
-
-def test_paired_sampling_narrows_difference() -> None:
-    """With common random numbers, the difference is more certain than either design's value."""
-    result = explore(reference(), ["spare-workers=0,1"], limits=YEAR_AHEAD, samples=400)
-    comparison = result.recommendation.comparison
-    assert comparison is not None
-    costs = result["spare-workers=1"].measures.cost
-    unpaired_bound = np.quantile(costs, 0.95) - np.quantile(result.today.measures.cost, 0.05)
-    assert comparison.costs.high < unpaired_bound
-    assert comparison.improvement_probability == 1.0
+def test_no_service_gets_worse_unasked() -> None:
+    """One zone is cheaper, and three regions have less downtime at the same price."""
+    for limits in ({}, {"budget": 2_400}):
+        search = REFERENCE.explore(zones=[1, 3, "regions"], horizon="12mo", samples=400, **limits)
+        assert search.recommended == "today"
+        assert "worse for etcd" in repr(search) and "worse for vault-write" in repr(search)
 
 
 def test_invalid_arguments_suggest_corrections() -> None:
@@ -313,7 +236,7 @@ def test_invalid_arguments_suggest_corrections() -> None:
     with pytest.raises(InputError, match="between 0 and 1"):
         parse_limits(24, None, ["etcd=1.5"], [], ["etcd"])
     with pytest.raises(UnknownComponent, match="did you mean 'solana'"):
-        explore(reference(), ["masters=3"], service="solanna", samples=200)
+        REFERENCE.explore(masters=3, service="solanna", samples=200)
 
 
 def test_tor_does_not_apply_to_spec_with_switches() -> None:
@@ -325,53 +248,34 @@ def test_tor_does_not_apply_to_spec_with_switches() -> None:
 
 
 def test_faster_uplink_allows_second_replicas() -> None:
-    year = Limits(horizon=12)
-    result = explore(reference(), ["chain-replicas=2", "uplink=1Gbps,10Gbps"], limits=year, samples=1_000)
-    narrow = result["chain-replicas=2"]
-    wide = result["chain-replicas=2, uplink=10Gbps"]
-    assert narrow.rejected is not None
-    assert (narrow.rejected.constraint, narrow.rejected.value, narrow.rejected.limit) == ("fits", 2e9, 1e9)
-    assert wide.rejected is None
-    assert wide.measures.cost_mid > narrow.measures.cost_mid
+    search = REFERENCE.explore(chain_replicas=2, uplink=["1Gbps", "10Gbps"], horizon="12mo", samples=400)
+    rejected = get_designs(search)["chain-replicas=2"]["rejected"]
+    assert (rejected["constraint"], rejected["value"], rejected["limit"]) == ("fits", 2e9, 1e9)
+    assert search.recommended == "chain-replicas=2, uplink=10Gbps"
 
 
 def test_more_memory_meets_horizon_at_extra_cost() -> None:
     """worker-1's memory may run out within two years. The rejection suggests a fix."""
-    result = explore(make_busy_reference(), ["worker-memory=1x,1.5x"], samples=2_000)
-    today = result.today
-    larger = result["worker-memory=1.5x"]
-    assert today.rejected is not None and today.rejected.constraint == "horizon"
-    assert "worker-1's memory" in today.rejected.reason and "--vary worker-memory=" in today.rejected.reason
-    assert larger.rejected is None
-    assert larger.design.topology.workload("solana").memory == 576 * 2**30
+    search = make_busy_reference().explore(worker_memory=["1x", "1.5x"], samples=2_000)
+    assert search.recommended == "worker-memory=1.5x"
+    assert "worker-1's memory" in search.title and "--vary worker-memory=" in search.title
+    assert search.design(search.recommended)["solana"].memory == 576 * 2**30
     # The bill adds 256 GiB, plus 64 GiB beyond the memory included in worker-2's server size.
-    extra_cost = larger.measures.cost_mid - today.measures.cost_mid
-    assert 320 * 4 / 60 < extra_cost < 320 * 20 / 36
-    assert result.recommendation.design == "worker-memory=1.5x"
+    assert 320 * 4 / 60 < search.to_frame().loc[search.recommended, "extra_usd_per_month"] < 320 * 20 / 36
 
 
 @pytest.mark.long
 @pytest.mark.nightly
 def test_default_search_varies_exhausted_resource() -> None:
-    lasting = explore(make_busy_reference(), (), limits=Limits(horizon=12), samples=300)
-    assert not any("worker-memory" in candidate.design.choices for candidate in lasting.designs)
-    result = explore(make_busy_reference(), (), limits=Limits(horizon=26), samples=1_000)
-    assert any(candidate.design.choices.get("worker-memory") == "1.5x" for candidate in result.designs)
-    # A single zone would be cheaper, but has more downtime.
-    assert result.recommendation.design == "worker-memory=1.5x"
+    search = make_busy_reference().explore(horizon="26mo", min_availability={"etcd": 0.9999}, samples=1_000)
+    assert "worker-memory=1.5x" in search.recommended
 
 
 def test_negligible_gain_is_not_recommended() -> None:
-    """Dedicated switches reliably save 1e-5 minutes of mesh downtime per year, for 200 USD per month."""
-    advice = explore(reference(), ["tor=shared,own"], limits=YEAR_AHEAD, samples=400).recommendation
-    assert advice.design == "today"
-
-
-def test_current_p99_matches_latency_command() -> None:
-    today = explore(reference(), ["masters=3"], samples=2_000).today
-    for kind, tail in today.measures.latency.items():
-        expected = latency(reference(), kind).p99
-        assert (tail.p99, tail.low, tail.high) == pytest.approx((expected.value, expected.low, expected.high))
+    """Dedicated switches save 1e-5 minutes of mesh downtime per year. Shared ones only model today's in more detail."""
+    search = REFERENCE.explore(tor=["shared", "own"], budget=10_000, horizon="12mo", samples=400)
+    assert search.recommended == "today"
+    assert any("more detailed than the current design" in note for note in search.notes)
 
 
 def test_first_exhaustion_matches_independent_sampling() -> None:
@@ -379,11 +283,12 @@ def test_first_exhaustion_matches_independent_sampling() -> None:
 
     The medians have standard errors below 1 %. The tolerance allows 4 %, plus the effect of the omitted resources.
     """
-    measures = DesignMeasurer(20_000, 0)(make_busy_reference())
+    cluster = make_busy_reference().topology
+    time_left = DesignMeasurer(cluster, today(), 4_000, 0, 0.0).estimate_time_left(cluster)
     rows = [
         row for row in forecast(make_busy_reference()) if row.subject not in ("solana", "ethereum", "tron")
     ]
-    assert measures.exhaustion_quantile(0.5) <= min(resource.days_left.mid for resource in rows) / 30.4375
+    assert time_left.quantile(0.5) <= min(resource.days_left.mid for resource in rows) / 30.4375
     rng = np.random.default_rng(6)
     draw = lambda low, mid, high: rng.triangular(low, mid, high, 20_000)  # noqa: E731
     memory = (512 - 384 - 0.375) / 384 / draw(0, 0.1, 0.22) * 12
@@ -399,8 +304,8 @@ def test_first_exhaustion_matches_independent_sampling() -> None:
     )
     uplink = (1000 - sum(rate for rate, _ in chains)) / sum(rate * growth for rate, growth in chains) * 12
     first = float(np.median(np.minimum.reduce([memory, disk, cores, quota, uplink])))
-    assert measures.exhaustion_quantile(0.5) < first * 1.01
-    assert measures.exhaustion_quantile(0.5) == pytest.approx(first, rel=0.06)
+    assert time_left.quantile(0.5) < first * 1.01
+    assert time_left.quantile(0.5) == pytest.approx(first, rel=0.06)
 
 
 @pytest.mark.parametrize("missing", ["dc-1", "us-east-1", "vault", "us-east-1b"])
@@ -408,6 +313,5 @@ def test_partial_topology_can_be_explored(missing: str) -> None:
     cluster = reference().without(missing)
     choices = select_dimensions(cluster)
     name = next(iter(choices))
-    result = explore(cluster, [f"{name}={choices[name][-1]}"], samples=200)
-    assert result.to_dict()["designs"]
-    assert result.today.design.choices[name] == DIMENSIONS[name].today(cluster)
+    result = search_designs(cluster, [f"{name}={choices[name][-1]}"], horizon_s=YEAR, **NO_LIMITS)
+    assert get_designs(result)["today"]["choices"][name] == DIMENSIONS[name].today(cluster)

@@ -192,11 +192,11 @@ def test_check_accepts_an_offer_without_endurance_but_not_its_removal(rented: me
     assert "disk-endurance-unknown" in forgotten.to_frame().loc["review", "problems"]
 
 
-@pytest.mark.parametrize(("budget", "mark"), [(None, "▲ another"), (100, "✖ none")])
+@pytest.mark.parametrize(("budget", "mark"), [(9000, "▲ another"), (100, "✖ none")])
 def test_a_plan_opens_with_the_move_that_its_search_recommends(budget, mark, tmp_path: Path) -> None:
     cluster = meshlab.reference()
     search = cluster.explore(horizon="12mo", budget=budget, spare_workers=[0, 1], samples=100)
     report = cluster.report(tmp_path / "page.html", comparison=search, horizon="3mo", samples=100)
     assert tuple(report.to_frame().loc["Which design?"]) == (mark, search.title)
-    assert (f'The move to "{search.recommended}"' in report.title) == (budget is None)
+    assert (f'The move to "{search.recommended}"' in report.title) == (mark == "▲ another")
     assert find_numbers(" ".join(parse_page(report.files[0].read_text()).unlinked_text)) == []

@@ -162,9 +162,9 @@ def test_the_plan_of_a_large_cluster_says_that_it_has_no_figures() -> None:
 
 def test_the_report_and_the_search_agree_on_the_downtime() -> None:
     cluster = make_lab(4)
-    today = cluster.explore(masters=[3, 5], samples=SAMPLES).exploration.today
+    today = cluster.explore(masters=[3, 5], samples=SAMPLES).to_frame().loc["today"]
     shop = compute_answers(cluster, samples=SAMPLES).services["shop"]
-    assert shop.downtime_minutes_per_year == pytest.approx(today.downtime_minutes)
+    assert shop.downtime_minutes_per_year == pytest.approx(today["downtime_min_per_year"])
 
 
 def test_failed_requests_are_a_risk_and_a_failed_verdict() -> None:

@@ -51,7 +51,7 @@ def test_each_unusable_site_has_its_own_reason():
         LARGE | {"sites": ["tyo"], "cores": 1},
         LARGE | {"name": "thin", "sites": ["ams"], "storage": "100GB"},
     )
-    reasons = with_offers(cluster, *offers).explore()._search.unusable_sites["ethereum"]
+    reasons = with_offers(cluster, *offers).explore().exploration.unusable_sites["ethereum"]
     assert "cores" in reasons["tyo"] and "storage" in reasons["ams"]
 
 

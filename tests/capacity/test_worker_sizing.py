@@ -134,7 +134,6 @@ def test_explore_rejects_designs_without_n_plus_one(machine):
     result = make_lab(**machine).explore(workers=[3, 4, 5], samples=200).to_dict()
     assert [design["missed"] for design in result["designs"][:2]] == [["n+1"], []]
     assert result["recommendation"]["design"] == "workers=4"
-    assert result["recommendation"]["buys"]["fully_priced"] == bool(machine)
 
 
 @pytest.mark.parametrize(

@@ -240,7 +240,7 @@ def test_interrupted_explore_prints_no_result(
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(measures.DesignMeasurer, "__call__", interrupt)
+    monkeypatch.setattr(measures.DesignMeasurer, "measure_latencies", interrupt)
     result = meshlab("explore", REFERENCE, "--vary", "zones=1,3")
     assert result.returncode == 130
     assert result.stdout == ""
@@ -321,41 +321,9 @@ def test_explore_prints_recommendation_and_alternatives(meshlab: Callable[..., C
         "--verbose",
     )
     assert result.returncode == 0
-    assert "recommended: spare-workers=1" in result.stdout
-    assert "for each extra USD per month" in result.stdout
-    assert "alternative zones=1: " in result.stdout
-    assert "selection rule: " in result.stdout
-
-
-@pytest.mark.long
-def test_report_names_the_limit_behind_each_rejection(
-    meshlab: Callable[..., CliResult], tmp_path: Path
-) -> None:
-    page = tmp_path / "plan.md"
-    result = meshlab(
-        *("report", str(build_slow_vault().save(tmp_path / "slow.yaml")), "-o", str(page)),
-        *("--samples", "200", "--load", "200"),
-        *("--vary", "vault=masters,workers", "--vary", "zones=3,regions", "--vary", "masters=3,5"),
-        *("--budget", "2385", "--max-latency", "etcd-put=20ms", "--min-availability", "etcd=0.99"),
-        *("--horizon", "12mo", "--verbose"),
-    )
-    assert result.returncode == 0
-    assert "design 1 of 8" in result.stderr
-    text = page.read_text(encoding="utf-8")
-    plain = re.sub(r"\[([^\]]*)\]\(#[^)]*\)", r"\1", text)
-    rows = _extract_table_rows(plain.split("designs are rejected")[1].split("\n## ")[0])
-    rejections = {row.split("|")[1].strip(): row.split("|")[2].strip() for row in rows}
-    assert set(rejections.values()) == {"load vault-write", "max-latency etcd-put", "budget", "check"}
-    assert rejections["today"] == "load vault-write"
-    assert rejections["masters=5, vault=workers"] == "budget"
-    assert rejections["zones=regions, vault=workers"] == "max-latency etcd-put"
-    assert rejections["vault=workers"] == "check"  # all voters would share one site
-
-
-def _extract_table_rows(text: str) -> list[str]:
-    """Return the rows of a Markdown table, without its header."""
-    rows = [line for line in text.splitlines() if line.startswith("|")]
-    return [row for row in rows[2:] if not row.startswith("|-")]
+    assert "Keep the current design" in result.stdout
+    assert "worse for etcd" in result.stdout
+    assert "Best next step" in result.stdout and "Chosen because" in result.stdout
 
 
 def test_explore_and_report_run_the_same_search(
@@ -364,17 +332,13 @@ def test_explore_and_report_run_the_same_search(
     from meshlab.api.analysis import explore
 
     calls: list[dict[str, object]] = []
-    ignored = (
-        "progress",
-        "list_problems",
-        "baseline_samples",
-    )  # `report --samples` sets the sample count of the current design
+    ignored = ("progress", "samples", "scheduler")
 
     def record_call(topology: object, varied: object, **kwargs: object) -> object:
         calls.append({"varied": varied, **{k: v for k, v in kwargs.items() if k not in ignored}})
         raise KeyboardInterrupt  # only the arguments matter; other tests run the search
 
-    monkeypatch.setattr(explore, "explore", record_call)
+    monkeypatch.setattr(explore, "search_designs", record_call)
     args = (
         *("--vary", "masters=3", "--budget", "2385", "--max-latency", "etcd-put=20ms", "--load", "50"),
         *("--min-availability", "etcd=0.99", "--service", "etcd", "--horizon", "3y", "--seed", "4"),

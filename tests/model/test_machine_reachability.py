@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+import meshlab
 from fakes.fake_operations import make_fast_target
-from meshlab.capacity.explore import explore
 from meshlab.capacity.report import capacity_plan, compute_answers
 from meshlab.model import InputError, Machine, Topology
 from meshlab.model.components import FirewallRule
@@ -109,7 +109,7 @@ def test_capacity_verdicts_fail_without_route() -> None:
 
 def test_explore_rejects_isolated_worker() -> None:
     with pytest.raises(InputError, match="worker-1 cannot reach any control-plane"):
-        explore(reference().without("kubespan", "discovery"), ["masters=3,5"])
+        meshlab.reference().remove("kubespan", "discovery").explore(masters=[3, 5])
 
 
 def test_bringup_rejects_isolated_worker(tmp_path: Path) -> None:

@@ -25,7 +25,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from meshlab.api.analysis.check import DesignCheck
-    from meshlab.api.analysis.designs import Comparison, Sweep
+    from meshlab.api.analysis.design_search import DesignSearch
+    from meshlab.api.analysis.designs import Sweep
     from meshlab.api.analysis.report import CapacityReport
     from meshlab.api.analysis.review import Review
     from meshlab.api.result import Result
@@ -158,7 +159,7 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
         horizon: Duration = "24mo",
         budget: float | None = None,
         against: Mapping[str, Topology] | None = None,
-        comparison: Comparison | None = None,
+        comparison: DesignSearch | None = None,
         samples: int = 20_000,
         seed: int = 0,
         overwrite: bool = False,

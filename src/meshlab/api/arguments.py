@@ -29,7 +29,7 @@ Names = str | Component | Iterable[str | Component]
 
 _CHECKED_TYPES = frozenset(
     {"None", "str", "bool", "int", "float", "date", "Path", "Axes"}
-    | {"Comparison", "Component", "Prometheus", "Topology", "Workload"}
+    | {"Component", "DesignSearch", "Prometheus", "Topology", "Workload"}
 )
 """Class names that annotations use. They are compared as text, because most classes are imported lazily."""
 

@@ -17,7 +17,8 @@ from meshlab.api.promise_text import (
 )
 from meshlab.api.result import format_cell, format_name_list
 from meshlab.capacity.cost.payback import Payback
-from meshlab.capacity.evaluated_design import EvaluatedDesign, is_worse
+from meshlab.capacity.evaluated_design import EvaluatedDesign
+from meshlab.capacity.explore.measures import is_worse
 from meshlab.capacity.report.formatting import span
 from meshlab.capacity.service_changes import list_request_changes
 from meshlab.simulate.paths.hops import format_failed_share

@@ -17,8 +17,8 @@ from meshlab.api.comparison_answer import find_miss_probability
 from meshlab.api.promise_text import format_chance, format_miss, get_miss_probability
 from meshlab.api.result import SHOWN, format_cell
 from meshlab.capacity.chains import HEADINGS
-from meshlab.capacity.evaluated_design import EvaluatedDesign, is_worse
-from meshlab.capacity.explore.measures import COMPARED_REQUEST_TYPES
+from meshlab.capacity.evaluated_design import EvaluatedDesign
+from meshlab.capacity.explore.measures import COMPARED_REQUEST_TYPES, is_worse
 from meshlab.capacity.report.chapters.redundancy import describe_status
 from meshlab.simulate.paths.hops import format_failed_share
 from meshlab.views.plots.design_bars import BarSeries

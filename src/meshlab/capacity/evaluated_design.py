@@ -1,4 +1,4 @@
-"""The figures of one design that `check`, `compare` and the what-if panel read, and the rule for which is worse.
+"""The figures of one design that `check`, `compare` and the what-if panel read.
 
 A figure is computed when it is first read. The slow ones are cached by the inputs that they depend on, so a design is
 evaluated once, however many changes are compared with it.
@@ -31,7 +31,6 @@ from meshlab.model.resolved_design import ResolvedDesign, resolve
 from meshlab.model.states import State
 from meshlab.review import Finding, review
 from meshlab.simulate.availability import ServiceAvailability, availability, tolerance
-from meshlab.simulate.availability.exact.services import MINUTES_PER_YEAR
 from meshlab.simulate.availability.long_run import YearlyRequests, estimate_yearly_requests
 from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
 from meshlab.simulate.latency import Latency, NoSuchRequest, latency
@@ -39,14 +38,7 @@ from meshlab.simulate.verdict.finding import Finding as ChainFinding
 from meshlab.simulate.verdict.row import LossRow, Status
 from meshlab.simulate.verdict.table import LossTable, get_loss_table
 
-TOLERANCE = 0.05
-TOLERANCE_MIN_PER_YEAR = 1.0
 _RECENT_RESULTS = 32
-
-
-def is_worse(share: float, other: float) -> bool:
-    """Return whether a share of the time or of the requests is larger than another by more than both tolerances."""
-    return share - other > max(TOLERANCE * other, TOLERANCE_MIN_PER_YEAR / MINUTES_PER_YEAR)
 
 
 @dataclass(frozen=True)

@@ -16,7 +16,8 @@ from dataclasses import dataclass
 from datetime import date
 
 from meshlab.base.messages.sanitize import format_count
-from meshlab.capacity.evaluated_design import TOLERANCE, EvaluatedDesign, is_worse
+from meshlab.capacity.evaluated_design import EvaluatedDesign
+from meshlab.capacity.explore.measures import TOLERANCE, is_worse
 from meshlab.capacity.forecast.exhaustion import describe_unknown_sizes
 from meshlab.capacity.forecast.headroom import Headroom, PoolHeadroom
 from meshlab.capacity.forecast.overloads import REQUEST_LOAD

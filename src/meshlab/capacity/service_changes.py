@@ -11,7 +11,8 @@ from dataclasses import dataclass, replace
 from itertools import product
 
 from meshlab.base.messages.sanitize import join_names, join_truncated
-from meshlab.capacity.evaluated_design import EvaluatedDesign, is_worse
+from meshlab.capacity.evaluated_design import EvaluatedDesign
+from meshlab.capacity.explore.measures import is_worse
 from meshlab.model import Topology
 from meshlab.model.components import LoadBalancer
 from meshlab.model.platform.chain_service import ChainService

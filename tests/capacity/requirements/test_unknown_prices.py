@@ -9,10 +9,9 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+import meshlab
 from meshlab.capacity.cost import CostItem, describe_price_fallbacks, monthly_cost
 from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
-from meshlab.capacity.explore import Limits, explore
-from meshlab.capacity.explore.formatting import format_design_row, format_price_notes
 from meshlab.commands.cli import app
 from meshlab.live.target import Target
 from meshlab.model import Site, Topology
@@ -22,6 +21,7 @@ from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.preview import summarize_plan
 from meshlab.provision.run.approval_summary import format_approval_summary
 from meshlab.views.whatif_tables import render_result
+from support.searches import get_designs
 
 MISSING = "EC2 m7a.xlarge"
 MONTH = 31_557_600.0 / 12
@@ -72,15 +72,14 @@ def test_cost_command_names_unpriced_items(unpriced_cluster: Topology, tmp_path:
     assert data["total_is_at_least"] is True and get_item_names(data["not_in_it"]) == [MISSING]
 
 
-def test_design_adding_unpriced_items_is_rejected(unpriced_cluster: Topology) -> None:
-    result = explore(
-        unpriced_cluster, ["masters=3,5"], limits=Limits(budget=5_000), samples=200, baseline_samples=200
-    )
-    [larger] = [candidate for candidate in result.designs if candidate.design.name == "masters=5"]
-    assert larger.rejected is not None and larger.rejected.constraint == "price"
-    assert larger.rejected.value - larger.rejected.limit == 2 and MISSING in larger.rejected.reason
-    assert format_design_row(result.today, result)[-2].startswith("at least ")
-    assert any(MISSING in text for text in format_price_notes(result))
+def test_design_adding_unpriced_items_is_rejected(unpriced_cluster: Topology, tmp_path: Path) -> None:
+    spec = tmp_path / "odd.yaml"
+    spec.write_text(dump(unpriced_cluster), encoding="utf-8")
+    search = meshlab.load(spec).explore(masters=[3, 5], budget=5_000, samples=200)
+    rejected = get_designs(search)["masters=5"]["rejected"]
+    assert (rejected["constraint"], rejected["value"] - rejected["limit"]) == ("price", 2)
+    assert MISSING in rejected["reason"] and "would need prices" in search.title
+    assert any("lower bounds" in note and MISSING in note for note in search.notes)
 
 
 def test_panel_names_unpriced_items(unpriced_cluster: Topology) -> None:
@@ -113,7 +112,6 @@ def test_unlisted_region_falls_back_with_note() -> None:
     mumbai = cluster.with_component(replace(cluster["us-east-1"], region="ap-south-1"))  # type: ignore[call-arg]
     note = "no ap-south-1 prices for gp3, m6i.xlarge; using us-east-1 list prices"
     assert describe_price_fallbacks(mumbai) == (note,)
-    assert note in format_price_notes(explore(mumbai, ["masters=3,5"], samples=200, baseline_samples=200))
 
 
 def test_other_cloud_does_not_use_aws_prices() -> None:

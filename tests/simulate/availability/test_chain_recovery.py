@@ -11,7 +11,7 @@ import meshlab
 from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.components import Uplink
 from meshlab.simulate.availability import availability
-from meshlab.simulate.availability.exact.services import DowntimeSampler
+from meshlab.simulate.availability.exact.services import DowntimeSolver
 from meshlab.simulate.parameters import Parameters
 from support.workload_clusters import YEAR_S
 
@@ -61,7 +61,7 @@ def test_a_client_of_a_chain_waits_for_its_recovery() -> None:
     assert exact["indexer"].recovery_unavailability == pytest.approx(
         exact["solana"].recovery_unavailability, rel=1e-3
     )
-    compared = {name: downtime.point for name, downtime in DowntimeSampler()(cluster).items()}
+    compared = DowntimeSolver()(cluster)
     assert compared == pytest.approx({name: result.unavailability for name, result in exact.items()})
 
 

@@ -22,7 +22,7 @@ from meshlab.model.resolved_design import resolve
 from meshlab.model.tables.chain_clients import list_clients
 from meshlab.model.tables.loading import load_clients
 from meshlab.simulate.availability import availability
-from meshlab.simulate.availability.exact.services import MINUTES_PER_YEAR, DowntimeSampler
+from meshlab.simulate.availability.exact.services import MINUTES_PER_YEAR, DowntimeSolver
 from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.run.run import simulate
 from meshlab.simulate.scenario.scenario import Fault, Scenario
@@ -118,7 +118,7 @@ def test_only_another_client_lowers_the_risk() -> None:
 def test_every_method_has_the_same_faults() -> None:
     cluster = split(client="reth").add_workload("indexer", needs=["ethereum"])
     exact = availability(cluster, samples=20)
-    compared = {name: downtime.point for name, downtime in DowntimeSampler()(cluster).items()}
+    compared = DowntimeSolver()(cluster)
     assert compared == pytest.approx({name: result.unavailability for name, result in exact.items()})
     assert exact["indexer"].software_unavailability == pytest.approx(
         exact["ethereum"].software_unavailability, rel=1e-3

@@ -16,7 +16,7 @@ from meshlab.live.target import Target
 from meshlab.model import Distribution, InputError, Reliability
 from meshlab.provision.bringup import plan_bringup
 from meshlab.simulate.availability import availability
-from meshlab.simulate.availability.exact.services import DowntimeSampler
+from meshlab.simulate.availability.exact.services import DowntimeSolver
 from meshlab.simulate.availability.trees.delays import replacement_seconds
 from meshlab.simulate.availability.trees.restarts import is_restart
 from support.exports import export_files
@@ -133,7 +133,7 @@ def test_restarts_of_a_single_replica_count_in_full() -> None:
         availability(before)["solana"].unavailability
     )
     assert not any(map(is_restart, result.single_points_of_failure))
-    assert DowntimeSampler()(after)["solana"].point == pytest.approx(result.unavailability)
+    assert DowntimeSolver()(after)["solana"] == pytest.approx(result.unavailability)
 
 
 def test_two_replicas_never_restart_together() -> None:

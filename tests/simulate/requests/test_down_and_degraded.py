@@ -9,7 +9,7 @@ import pytest
 import meshlab
 from meshlab.model import State
 from meshlab.model.resolved_design import resolve
-from meshlab.simulate.availability.exact.services import MINUTES_PER_YEAR, DowntimeSampler
+from meshlab.simulate.availability.exact.services import MINUTES_PER_YEAR, DowntimeSolver
 from meshlab.simulate.verdict.table import get_loss_table
 
 CHAIN = "tron"
@@ -75,7 +75,7 @@ def test_a_chain_that_is_always_overloaded_is_always_down() -> None:
 def test_every_call_has_the_same_downtime() -> None:
     minutes = solve(BUSY).downtime_minutes_per_year
     assert BUSY.chains().to_frame().loc[CHAIN, "downtime_min_per_year"] == pytest.approx(minutes)
-    assert DowntimeSampler()(BUSY.topology)[CHAIN].point * MINUTES_PER_YEAR == pytest.approx(minutes)
+    assert DowntimeSolver()(BUSY.topology)[CHAIN] * MINUTES_PER_YEAR == pytest.approx(minutes)
 
 
 @pytest.mark.parametrize(("cluster", "is_degraded"), [(SPARE, False), (BUSY, True)])

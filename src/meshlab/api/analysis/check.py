@@ -22,7 +22,8 @@ from meshlab.base.messages.sanitize import format_count, join_truncated
 from meshlab.base.reporting.markdown import escape_around_code
 from meshlab.capacity.cost.line import USER_PRICES_LABEL
 from meshlab.capacity.cost.price_notes import list_bill_notes
-from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign, is_worse
+from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
+from meshlab.capacity.explore.measures import is_worse
 from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
 from meshlab.capacity.forecast.volume_limits import describe_small_requests
 from meshlab.capacity.progress import Progress

@@ -1,7 +1,6 @@
-"""The results of `Cluster.explore`, `Cluster.size_workers` and `Cluster.sweep`, which compare cluster designs.
+"""The results of `Cluster.size_workers` and `Cluster.sweep`, which compare cluster designs.
 
-A "dimension" is a design choice to vary, such as the number of workers. A cluster has "N+1" capacity while its
-workloads still fit after the loss of any one node, host or zone.
+A cluster has "N+1" capacity while its workloads still fit after the loss of any one node, host or zone.
 
 The base class `Result` displays `_answer` as the title (after any warning of `_describe_caveat`), the table of
 `_display_frame` and the notes. It collapses ("folds") the rows for which `_fold_rows` gives a noun to count them by.
@@ -17,7 +16,6 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, cast
 
 from meshlab.api import arguments
-from meshlab.api.analysis.frontier import build_variant_frontier
 from meshlab.api.orders import build_order_frame, fold_orders, format_order_frame
 from meshlab.api.result import (
     SHOWN,
@@ -25,7 +23,6 @@ from meshlab.api.result import (
     Table,
     as_warnings,
     build_frame,
-    build_text_frame,
     finish_plot,
     format_cell,
     format_name_list,
@@ -33,214 +30,20 @@ from meshlab.api.result import (
     merge_caveats,
     reword_note,
 )
-from meshlab.capacity.explore import Exploration, formatting, voter_table
-from meshlab.capacity.explore.designs import CURRENT_DESIGN_NAME
 from meshlab.capacity.explore.pool_totals import PoolTotals, compute_pool_totals
 from meshlab.capacity.explore.sizing import size_pools
 from meshlab.capacity.forecast.checks import ClusterDemand
 from meshlab.capacity.forecast.exhaustion import find_first_limit
-from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
 from meshlab.capacity.inputs import describe_unused_inputs
 from meshlab.capacity.purchasing.schedule import build_schedule, summarize_purchases
 from meshlab.model import InputError, Topology, UnknownComponent
 from meshlab.model.imported_chains import list_chains
-from meshlab.model.resolved_design import resolve
-from meshlab.review.blockers import describe_blockers
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     import pandas as pd
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
-
-_MAX_SHOWN_DESIGNS = 5
-
-
-def _describe_state(machine: str, before: Topology, after: Topology) -> str:
-    """Return "new", or "changed" if the machine or the software on it differs, or else nothing."""
-    if machine not in before:
-        return "new"
-
-    def list_software(topology: Topology) -> list[tuple[str, str, str]]:
-        return [(w.role, w.image, w.consensus_image) for w in topology.workloads if machine in w.machines]
-
-    is_same = before[machine] == after[machine] and list_software(before) == list_software(after)
-    return "" if is_same else "changed"
-
-
-class Comparison(Result):
-    """Design variants with their downtime, latency, headroom and cost. Returned by `Cluster.explore`."""
-
-    _displayed_frame_method = "shortlist"
-
-    def __init__(
-        self,
-        exploration: Exploration,
-        to_cluster: Callable[[Topology], Any] = lambda topology: topology,
-        caveats: Sequence[str] = (),
-    ) -> None:
-        self.exploration = exploration
-        self._caveats = caveats
-        self._to_cluster = to_cluster
-
-    def design(self, name: str | None) -> Any:
-        """Return one of the designs as a `Cluster`. Its `save` replaces the file of the explored one.
-
-        Raises
-        ------
-        InputError
-            The name is None, as `recommended` is when no design meets the limits.
-        UnknownComponent
-            No design has this name.
-        """
-        return self._to_cluster(self._list_topologies()[self._check_name(name)])
-
-    def _check_name(self, name: str | None) -> str:
-        topologies = self._list_topologies()
-        if name is None:
-            raise InputError.single(
-                "design()", "no design was recommended", "relax a limit, or pass a design's name"
-            )
-        if not isinstance(name, str) or name not in topologies:
-            raise UnknownComponent(str(name), topologies, "design")
-        return name
-
-    def changes(self, name: str | None) -> pd.Series:
-        """Return the machines of a design that are ``new`` or ``changed``, as colours for `Cluster.plot`."""
-        import pandas as pd
-
-        before, after = self._list_topologies()[CURRENT_DESIGN_NAME], self.design(name)
-        states = {machine.name: _describe_state(machine.name, before, after) for machine in after.machines}
-        return pd.Series({machine: state for machine, state in states.items() if state}, name=name, dtype=str)
-
-    def _list_topologies(self) -> dict[str, Topology]:
-        return {variant.design.name: variant.design.topology for variant in self.exploration.designs}
-
-    def frontier(self) -> pd.DataFrame:
-        """Return the designs that no other beats in bill, failed requests and p99, and the recommended one.
-
-        Raises
-        ------
-        InputError
-            The cluster has no chain.
-        """
-        return build_variant_frontier(self.exploration)
-
-    @property
-    def recommended(self) -> str | None:
-        """The recommended design's name; None if no design meets the limits."""
-        return self.exploration.recommendation.design
-
-    def _describe_caveat(self) -> str:
-        design = resolve(self.exploration.today.design.topology).upgraded.topology
-        services = self.exploration.services
-        return ". ".join(
-            filter(None, (describe_blockers(design, services), describe_unknown_storage(design)))
-        )
-
-    @property
-    def _answer(self) -> str:
-        if self.exploration.compares_voters:
-            return voter_table.summarize(self.exploration)
-        return formatting.format_answer(self.exploration)
-
-    @property
-    def notes(self) -> Sequence[str]:
-        exploration = self.exploration
-        if exploration.compares_voters:
-            notes = voter_table.list_notes(exploration)
-            return (*as_warnings(notes[:1]), *notes[1:])
-        advice = formatting.format_recommendation(exploration.recommendation)
-        # Without a recommendation, the further lines say why the closest design fails.
-        leading_count = 1 if self.recommended else len(advice)
-        return (
-            *as_warnings((*self._caveats, *advice[:leading_count])),
-            *formatting.format_n_plus_one(exploration),
-            *advice[leading_count:],
-            *formatting.format_notes(exploration),
-            *self._describe_table(),
-        )
-
-    def _describe_table(self) -> list[str]:
-        exploration = self.exploration
-        notes = [f"First to run out in the current design: {exploration.today.measures.first_exhausted}."]
-        if len(formatting.select_displayed_designs(exploration)) < len(exploration.designs):
-            optimal_count = sum(variant.front for variant in exploration.designs)
-            notes.append(
-                f"{len(exploration.designs)} designs, {optimal_count} Pareto-optimal. Shown: the current design, single"
-                " changes to it, and those near the recommendation. `to_frame()` and --json list all."
-            )
-        return notes
-
-    def to_frame(self) -> pd.DataFrame:
-        """Return one row per design.
-
-        ``downtime_min_per_year`` is that of `service`, or else of the least available chain, application or service.
-        """
-        exploration = self.exploration
-        rows = []
-        requests = list(exploration.today.measures.latency)
-        for variant in exploration.designs:
-            measures = variant.measures
-            verdict = formatting.format_verdict(variant, exploration)
-            p99_ms = {kind: 1000 * latency.p99 for kind, latency in measures.latency.items()}
-            figures = (variant.downtime_minutes, measures.cost_mid, measures.exhaustion_quantile(0.5))
-            rows.append((variant.design.name, verdict, *figures, *map(p99_ms.get, requests)))
-        numeric_columns = ["downtime_min_per_year", "usd_per_month", "runs_out_p50_months"]
-        numeric_columns += [f"{kind.replace('-', '_')}_p99_ms" for kind in requests]
-        frame = build_frame(rows, {"design": str, "verdict": str, **dict.fromkeys(numeric_columns, float)})
-        return frame.join(voter_table.build_frame(exploration)) if exploration.compares_voters else frame
-
-    def shortlist(self) -> pd.DataFrame:
-        """Return the displayed rows of `to_frame`: the current design, the recommended one and the best others."""
-        table = voter_table if self.exploration.compares_voters else formatting
-        designs = table.select_displayed_designs(self.exploration)
-        return self.to_frame().loc[[variant.design.name for variant in designs]]
-
-    def _display_frame(self) -> pd.DataFrame:
-        if self.exploration.compares_voters:
-            return voter_table.build_display_frame(self.exploration)
-        frame = self._format_designs()
-        return frame.drop(columns=frame.filter(like="p99").columns)
-
-    def _fold_rows(self, frame: pd.DataFrame) -> Sequence[str]:
-        """Show the first designs of the shortlist. A comparison of voters shows every layout that was asked for."""
-        if self.exploration.compares_voters:
-            return [SHOWN] * len(frame)
-        return [SHOWN if position < _MAX_SHOWN_DESIGNS else "other design" for position in range(len(frame))]
-
-    def _detail_frames(self) -> dict[str, pd.DataFrame]:
-        if self.exploration.compares_voters:
-            return {}
-        latencies = self._format_designs().filter(like="p99")
-        return {} if latencies.empty else {"latencies": latencies}
-
-    def _format_designs(self) -> pd.DataFrame:
-        """Return the shortlist: the recommended or else the closest design, the current one, then the cheapest."""
-        exploration = self.exploration
-        nearest = exploration.recommendation.nearest
-        first = self.recommended or (nearest.design if nearest else None)
-        variants = sorted(
-            formatting.select_displayed_designs(exploration),
-            key=lambda variant: (
-                variant.design.name != first,
-                variant is not exploration.today,
-                bool(variant.rejected),
-                variant.measures.cost_mid,
-            ),
-        )
-        rows = [formatting.format_design_row(variant, exploration) for variant in variants]
-        return build_text_frame(formatting.format_headings(exploration), rows)
-
-    def to_dict(self) -> dict[str, Any]:
-        """Return the document of ``meshlab explore --json``."""
-        return self.exploration.to_dict()
-
-    def plot(self, ax: Axes | None = None) -> Figure | Axes:
-        """Draw downtime against cost, on `ax` or on a new figure."""
-        from meshlab.views.plots.pareto_front import plot_pareto_front
-
-        return finish_plot(plot_pareto_front(self.exploration, ax), ax)
 
 
 class WorkerSizing(Table):

@@ -10,22 +10,20 @@ from typing import Any
 from meshlab.api import arguments
 from meshlab.api.analysis.check import ChangeChecker
 from meshlab.api.analysis.design_search import DesignSearch
-from meshlab.api.analysis.designs import Comparison
 from meshlab.api.arguments import Duration
 from meshlab.base.errors import Problem
-from meshlab.capacity.explore import explore, parse_limits
+from meshlab.capacity.explore import parse_limits
 from meshlab.capacity.explore.chain_layouts import list_variable_chains
 from meshlab.capacity.explore.chains.search import list_searched_chains, search_chains
-from meshlab.capacity.explore.measures import DAYS_PER_MONTH
+from meshlab.capacity.explore.measures import DAYS_PER_MONTH, DesignMeasurer
+from meshlab.capacity.explore.variants import search_variants
+from meshlab.capacity.moving.surcharge import estimate_moving_usd
 from meshlab.capacity.progress import Progress
 from meshlab.model import InputError, Topology
 from meshlab.model.reference_date import today
+from meshlab.model.resolved_design import resolve
 from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
 from meshlab.views.progress_bar import NotebookProgressBar
-
-_NO_FAILURE_RATES = (
-    "The chains' sites and clients were not searched: set `fails` and `repair` on their machines."
-)
 
 
 def search_designs(
@@ -39,55 +37,51 @@ def search_designs(
     load: float,
     service: str,
     seed: int,
-    samples: int = 4_000,
-    baseline_samples: int = DEFAULT_SAMPLE_COUNT,
+    samples: int = DEFAULT_SAMPLE_COUNT,
     day: date | None = None,
     progress: Progress | None = None,
     scheduler: str = "",
     to_cluster: Callable[[Topology], Any] = lambda topology: topology,
-) -> Comparison:
+) -> DesignSearch:
     """Validate the arguments of a design search and run it.
 
-    `dimension_values`, `min_availability` and `max_latency` hold ``NAME=VALUE`` strings. Each variant is
-    evaluated with `samples` samples, and the current design with `baseline_samples`. Without dimensions, the
+    `dimension_values`, `min_availability` and `max_latency` hold ``NAME=VALUE`` strings. Without dimensions, the
     chains are searched, unless a limit concerns another service or the spec lacks their failure rates.
     """
     load = arguments.check_number("load", load)
     samples, seed = arguments.check_sampling(samples, seed)
-    arguments.check_sampling(baseline_samples, seed)
     if budget not in (None, float("inf")):
         budget = arguments.check_number("budget", budget)
     months = horizon_s / 86_400 / DAYS_PER_MONTH
     day = day or today()
-    chains = [] if dimension_values or load else list_variable_chains(topology, day)
+    chains = list_variable_chains(topology, day)
     callers = [*chains, *(group.name for group in topology.users)] if chains else []
-    constraints = parse_limits(
-        months, budget, min_availability, max_latency, topology.service_names, latency_names=callers
-    )
-    if chains and (chains := list_searched_chains(topology, constraints, service, day)):
+    services = resolve(topology, day).topology.service_names
+    limits = parse_limits(months, budget, min_availability, max_latency, services, latency_names=callers)
+    measurer = DesignMeasurer(topology, day, samples, seed, load)
+    chains = [] if dimension_values or load else list_searched_chains(topology, limits, service, day)
+    if chains:
         search = search_chains(
-            topology, chains, constraints, day, seed=seed, scheduler=scheduler, progress=progress
+            topology, chains, limits, day, seed=seed, scheduler=scheduler, progress=progress
         )
         if search:
-            return DesignSearch(search, to_cluster, samples, baseline_samples, seed)
+            return DesignSearch(search, measurer, to_cluster)
     if scheduler:
         raise InputError.single(
             "--scheduler", "only a search of the chains runs on Dask", "omit the scheduler"
         )
-    exploration = explore(
+    last_day = round(months * DAYS_PER_MONTH)
+    search = search_variants(
         topology,
         dimension_values,
-        limits=constraints,
-        load=load,
+        limits,
+        measurer,
         service=service,
-        samples=samples,
-        seed=seed,
-        baseline_samples=baseline_samples,
-        day=day,
-        progress=progress,
         list_problems=ChangeChecker(topology, day, horizon_s).list_problems,
+        price_move=lambda design, sampler: estimate_moving_usd(topology, design, day, last_day, sampler),
+        progress=progress,
     )
-    return Comparison(exploration, to_cluster, [_NO_FAILURE_RATES] if chains else [])
+    return DesignSearch(search, measurer, to_cluster)
 
 
 def compare(
@@ -98,7 +92,7 @@ def compare(
     min_availability: Mapping[str, float | str],
     max_latency: Mapping[str, Duration],
     options: Mapping[str, Any],
-) -> Comparison:
+) -> DesignSearch:
     """Run the search that the arguments of `Cluster.explore` describe."""
     dimension_values = [_format_dimension(name, values) for name, values in dimensions.items()]
     try:

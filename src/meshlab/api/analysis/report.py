@@ -32,7 +32,7 @@ from meshlab.views.progress_bar import NotebookProgressBar
 if TYPE_CHECKING:
     import pandas as pd
 
-    from meshlab.api.analysis.designs import Comparison
+    from meshlab.api.analysis.design_search import DesignSearch
 
 
 def _tabulate(caption: str, frame: pd.DataFrame) -> TextTable:
@@ -65,7 +65,7 @@ class CapacityReport(Result):
         files: Sequence[str | Path],
         horizon: float,
         against: Mapping[str, Topology],
-        search: Comparison | None,
+        search: DesignSearch | None,
         *,
         samples: int,
         seed: int,

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
     from meshlab.api.analysis.capacity import Capacity
     from meshlab.api.analysis.chains import Chains
     from meshlab.api.analysis.cost import Cost
-    from meshlab.api.analysis.designs import Comparison, WorkerSizing
+    from meshlab.api.analysis.design_search import DesignSearch
+    from meshlab.api.analysis.designs import WorkerSizing
     from meshlab.api.analysis.savings import ReplicaHeadroom, Rightsizing
     from meshlab.capacity.inputs import TableSource, UsageSource
     from meshlab.prometheus.client import Prometheus
@@ -334,7 +335,7 @@ class PlanningMethods(AnalysedDesign):
         max_latency: Mapping[str, Duration] | None = None,
         load: float = 0.0,
         service: str = "",
-        samples: int = 4_000,
+        samples: int = 20_000,
         seed: int = 0,
         scheduler: str = "",
         voters: Choices | None = None,
@@ -350,22 +351,22 @@ class PlanningMethods(AnalysedDesign):
         uplink: Choices | None = None,
         tor: Choices | None = None,
         **dimensions: Any,
-    ) -> Comparison:
+    ) -> DesignSearch:
         """Search for the best design, and recommend one.
 
-        For a cluster with chains, it varies their replicas, sites, offers, clients and proxy, and judges by failed
-        requests, each user group's p99 and the bill. With dimensions, or a limit for another service, it compares
-        those variants by downtime, latency, headroom and cost.
+        For a cluster with chains, it varies their replicas, sites, offers, clients and proxy. With dimensions, or a
+        limit for another service, it varies those instead. Either way, it judges by failed requests, each user group's
+        p99 and the bill, and makes no chain or service worse unless a limit requires that.
 
         Parameters
         ----------
         horizon, budget
             How long resources must last, and USD per month.
         min_availability, max_latency
-            A promise: by chain the share of requests that succeed, and by chain or group of users the p99. With
-            dimensions: availability by service, and p99 by request type.
+            A promise. By chain, the share of requests that succeed, and by service, its availability. By chain, group
+            of users or request type, the p99.
         load
-            Requests per second at which latency is compared.
+            Requests per second at which the latency of etcd, Vault and the Kubernetes API is compared.
         service
             Compare by this service only.
         samples, seed

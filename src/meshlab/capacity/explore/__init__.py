@@ -1,19 +1,11 @@
-"""Design exploration: generate variants of a cluster, measure and compare them, and recommend one.
+"""Search for better designs, and for the changes that keep N+1 capacity.
 
-Start with `exploration.explore`. `dimensions` lists the choices that can be varied.
+`chains.search` and `variants` generate the candidates of `explore`. `chains.scores` and `chains.choice` judge them.
 """
 
 from __future__ import annotations
 
 from meshlab.capacity.explore.dimensions import DIMENSIONS
-from meshlab.capacity.explore.exploration import EvaluatedDesign, Exploration, explore
 from meshlab.capacity.explore.limits import Limits, parse_limits
 
-__all__ = [
-    "DIMENSIONS",
-    "EvaluatedDesign",
-    "Exploration",
-    "Limits",
-    "explore",
-    "parse_limits",
-]
+__all__ = ["DIMENSIONS", "Limits", "parse_limits"]

@@ -24,7 +24,7 @@ from meshlab.capacity.explore.dimensions import (
     supports_values,
 )
 from meshlab.capacity.explore.limits import Limits, suggest_dimension
-from meshlab.capacity.explore.measures import DesignMetrics
+from meshlab.capacity.explore.measures import TimeLeft
 from meshlab.capacity.explore.worker_change import WorkerChange
 from meshlab.model import InputError, Topology
 
@@ -44,14 +44,14 @@ class DefaultSearch:
 
 def plan_default_search(
     topology: Topology,
-    current_metrics: DesignMetrics,
+    time_left: TimeLeft,
     constraints: Limits,
     fixes: Sequence[WorkerChange],
 ) -> DefaultSearch:
     """Return the N+1 fix, a dimension for a resource that runs out, and as many default dimensions as time allows."""
     choices = _describe_fix(topology, fixes)
     candidates = list_default_values(topology)
-    if suggestion := suggest_dimension(topology, current_metrics, constraints):
+    if suggestion := suggest_dimension(topology, time_left, constraints):
         suggested = select_dimensions(topology, [suggestion])
         candidates = suggested | candidates | suggested  # it comes first, and its values win
     if FIX_DIMENSION in choices:

@@ -19,8 +19,6 @@ from meshlab.model import InputError, Topology
 CURRENT_DESIGN_NAME = "today"
 MAX_DESIGNS = 1_000
 """The limit for one exploration; a larger result would be unreadable."""
-CHAINS_DIMENSION = "chains"
-"""The only choice of a design from `chains.search`. Its value lists the changes."""
 FIX_DIMENSION = "fix"
 FIX_VALUES = ("none", "n+1")
 """The default search adds this dimension if no values of ``workers`` and ``worker-size`` describe the N+1 fix."""
@@ -39,10 +37,6 @@ class Design:
     choices: dict[str, str]
     topology: Topology
     refinement: str = ""
-
-    @property
-    def is_today(self) -> bool:
-        return self.name == CURRENT_DESIGN_NAME
 
 
 def generate_designs(

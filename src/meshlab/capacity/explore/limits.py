@@ -2,23 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import asdict, dataclass, field
+import math
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
 from datetime import date
 from difflib import get_close_matches
 from typing import Any
 
-from meshlab.base.units import UnitError, humanize_duration, parse_with_unit
+from meshlab.base.units import UnitError, parse_with_unit
 from meshlab.capacity.explore.dimensions import DIMENSIONS
-from meshlab.capacity.explore.measures import COMPARED_REQUEST_TYPES, DAYS_PER_MONTH, DesignMetrics
+from meshlab.capacity.explore.measures import COMPARED_REQUEST_TYPES, DAYS_PER_MONTH, TimeLeft
 from meshlab.capacity.forecast import fits
 from meshlab.capacity.forecast.exhaustion import list_exhaustions
 from meshlab.model import InputError, Problem, Topology
-from meshlab.model.reference_date import today
 from meshlab.simulate.input_samples import CONFIDENCE
-
-MINUTES_PER_YEAR = 525_960.0
-VARY_HINT = "; try --vary "
+from meshlab.simulate.latency import Latency
 
 
 @dataclass(frozen=True)
@@ -28,9 +26,9 @@ class Limits:
     horizon: float = 24.0
     budget: float = float("inf")
     availability: dict[str, float] = field(default_factory=dict)
-    """The minimum availability by service, as a fraction."""
+    """By service its minimum availability, and by chain the minimum share of requests that succeed."""
     latency: dict[str, float] = field(default_factory=dict)
-    """The maximum p99 latency by request type; in a search of the chains, by chain or by group of users."""
+    """The maximum p99 latency by request type, by chain or by group of users."""
 
 
 @dataclass(frozen=True)
@@ -47,10 +45,6 @@ class ConstraintViolation:
     def label(self) -> str:
         """The violation in a few words, for a table."""
         return "does not fit" if self.constraint == "fits" else self.constraint
-
-    def to_dict(self) -> dict[str, Any]:
-        """Return JSON-compatible data; an infinite excess becomes None."""
-        return {**asdict(self), "by": self.by if self.by < float("inf") else None}
 
 
 def parse_limits(
@@ -123,41 +117,22 @@ def _parse_assignments(
     return values
 
 
-def find_violations(
-    topology: Topology,
-    measures: DesignMetrics,
-    constraints: Limits,
-    current_metrics: DesignMetrics,
-    day: date | None = None,
-) -> tuple[ConstraintViolation, ...]:
-    """Return the constraints that a design violates. The first is the reason for its rejection.
+def check_fit(topology: Topology, day: date) -> Iterator[ConstraintViolation]:
+    """Yield the first resource of which a design needs more than it has."""
+    if fit := next((fit for fit in fits(topology, day) if not fit.fits), None):
+        excess = max(0.0, fit.used / fit.available - 1) if fit.available else math.inf
+        yield ConstraintViolation("fits", fit.used, fit.available, f"does not fit: {fit.reason}", excess)
 
-    Capacity shortfalls, added unpriced items, overloads and unserved requests come first, in that order, because
-    they make the other metrics unreliable. The rest are sorted by their excess relative to the limit.
-    """
-    shortfall = next((fit for fit in fits(topology, day) if not fit.fits), None)
-    violations = []
-    if shortfall:
-        excess = max(0.0, shortfall.used / shortfall.available - 1) if shortfall.available else float("inf")
-        violations.append(
-            ConstraintViolation(
-                "fits", shortfall.used, shortfall.available, f"does not fit: {shortfall.reason}", excess
-            )
-        )
-    for item, count in measures.unpriced.items():
-        existing_count = current_metrics.unpriced.get(item, 0.0)
-        if count > existing_count:
-            reason = f"cost unknown: the design adds {count - existing_count:g} of an unpriced item ({item})"
-            excess = count / existing_count - 1 if existing_count else float("inf")
-            violations.append(ConstraintViolation("price", count, existing_count, reason, excess))
-    for checks in (
-        _check_load(measures),
-        _check_requests_served(measures, current_metrics),
-        _check_limits(topology, measures, constraints, day or today()),
-    ):
-        failed_checks = (check for check in checks if check.by > 0)
-        violations += sorted(failed_checks, key=lambda check: -check.by)
-    return tuple(violations)
+
+def check_prices(
+    unpriced: Mapping[str, float], allowed: Mapping[str, float]
+) -> Iterator[ConstraintViolation]:
+    """Yield each unpriced item of which a design has more than is `allowed`. It would only look cheap."""
+    for item, count in unpriced.items():
+        limit = allowed.get(item, 0.0)
+        if count > limit:
+            reason = f"cost unknown: the design adds {count - limit:g} of an unpriced item ({item})"
+            yield ConstraintViolation("price", count, limit, reason, count / limit - 1 if limit else math.inf)
 
 
 def find_lost_quorums(topology: Topology) -> tuple[ConstraintViolation, ...]:
@@ -188,94 +163,55 @@ _VARY_ARGUMENTS = (
 """Resources, each with a ``--vary`` argument that adds more of it, in order of preference."""
 
 
-def suggest_dimension(topology: Topology, measures: DesignMetrics, constraints: Limits) -> str:
+def suggest_dimension(topology: Topology, time_left: TimeLeft, limits: Limits) -> str:
     """Return a ``--vary`` argument for the resource that runs out too early, or an empty string."""
-    if measures.exhaustion_quantile(1 - CONFIDENCE) >= constraints.horizon:
+    if time_left.quantile(1 - CONFIDENCE) >= limits.horizon:
         return ""
     for resource, argument in _VARY_ARGUMENTS:
         name, _, _ = argument.partition("=")
-        if measures.first_exhausted.endswith(resource) and DIMENSIONS[name].today(topology):
+        if time_left.resource.endswith(resource) and DIMENSIONS[name].today(topology):
             return argument
     return ""
 
 
-def _check_requests_served(
-    measures: DesignMetrics, current_metrics: DesignMetrics
-) -> Iterable[ConstraintViolation]:
-    """Yield the request types that always fail in this design, although the current one serves them."""
-    for kind, latency in measures.latency.items():
-        current = current_metrics.latency.get(kind)
-        if latency.failing == 1 and not latency.saturated and current and current.failing < 1:
-            reason = f"every {kind} request fails"
-            yield ConstraintViolation(f"serves {kind}", value=0.0, limit=1.0, reason=reason, by=1.0)
-
-
-def _check_load(measures: DesignMetrics) -> Iterable[ConstraintViolation]:
-    for kind, latency in measures.latency.items():
+def check_requests(
+    latencies: Mapping[str, Latency], today: Mapping[str, Latency]
+) -> Iterator[ConstraintViolation]:
+    """Yield the request types that overload a design, and those that always fail in it but not `today`."""
+    for kind, latency in latencies.items():
         if latency.saturated:
             reason = (
                 f"overloaded: {latency.saturated} cannot sustain {latency.load:,g} {kind} requests per second; "
                 f"the maximum is {latency.most:,.0f}"
             )
-            # A load exactly at the maximum is still a violation, so keep the excess positive.
-            excess = max(latency.load / latency.most - 1, 1e-9)
+            excess = latency.load / latency.most - 1
             yield ConstraintViolation(f"load {kind}", latency.most, latency.load, reason, excess)
+        elif latency.failing == 1 and kind in today and today[kind].failing < 1:
+            yield ConstraintViolation(f"serves {kind}", 0.0, 1.0, f"every {kind} request fails", by=1.0)
 
 
-def _is_generic_limit(topology: Topology, measures: DesignMetrics, constraints: Limits, day: date) -> bool:
+def check_horizon(
+    topology: Topology, time_left: TimeLeft, limits: Limits, day: date
+) -> Iterator[ConstraintViolation]:
+    """Yield the resource that may run out before the horizon."""
+    months = time_left.quantile(1 - CONFIDENCE)
+    if months >= limits.horizon or _is_generic_limit(topology, time_left, limits, day):
+        return
+    reason = (
+        f"{time_left.resource} has a {1 - CONFIDENCE:.0%} chance of running out within {months:.1f} months, "
+        f"before the {limits.horizon:.4g}-month horizon"
+    )
+    if suggestion := suggest_dimension(topology, time_left, limits):
+        reason += f"; try --vary {suggestion}"
+    yield ConstraintViolation(
+        "horizon", months, limits.horizon, reason, limits.horizon / max(months, 1e-9) - 1
+    )
+
+
+def _is_generic_limit(topology: Topology, time_left: TimeLeft, limits: Limits, day: date) -> bool:
     """Return whether only a built-in estimate of etcd's or Vault's data runs out. No fix covers such an estimate."""
     groups = (group.name for group in topology.raft_groups)
     members = (workload.name for workload in topology.workloads if workload.group)
-    if not measures.first_exhausted.startswith(tuple(f"{name}'s " for name in (*groups, *members))):
+    if not time_left.resource.startswith(tuple(f"{name}'s " for name in (*groups, *members))):
         return False
-    return not list_exhaustions(topology, day, round(constraints.horizon * DAYS_PER_MONTH), 1.0)
-
-
-def _check_limits(
-    topology: Topology, measures: DesignMetrics, constraints: Limits, day: date
-) -> Iterable[ConstraintViolation]:
-    """Yield a possible violation for each limit. It is a real one only if its excess, `by`, is positive."""
-    for service, minimum in constraints.availability.items():
-        unavailability = measures.downtime[service].point
-        max_unavailability = 1 - minimum
-        reason = (
-            f"{service} availability is {1 - unavailability:.5%} "
-            f"({unavailability * MINUTES_PER_YEAR:,.0f} minutes of downtime per year), "
-            f"below the required {minimum:.5%} ({max_unavailability * MINUTES_PER_YEAR:,.0f} minutes)"
-        )
-        excess = unavailability / max_unavailability - 1
-        yield ConstraintViolation(f"min-availability {service}", 1 - unavailability, minimum, reason, excess)
-    for kind, limit in constraints.latency.items():
-        if measures.latency[kind].saturated:
-            continue  # already reported as an overload
-        if not measures.latency[kind].is_finite:
-            failing = measures.latency[kind].failing
-            reason = (
-                f"{failing:.1%} of {kind} requests fail, so the p99 is not within {humanize_duration(limit)}"
-            )
-            max_failing = 0.01  # with more, the p99 is a failed request
-            yield ConstraintViolation(
-                f"max-latency {kind}", failing, max_failing, reason, failing / max_failing
-            )
-            continue
-        value = measures.latency[kind].p99
-        reason = (
-            f"{kind} p99 latency is {humanize_duration(value)}, above the limit of {humanize_duration(limit)}"
-        )
-        yield ConstraintViolation(f"max-latency {kind}", value, limit, reason, value / limit - 1)
-    if constraints.budget < float("inf"):
-        value = measures.cost_mid
-        reason = f"costs {value:,.0f} USD per month (median), above the budget of {constraints.budget:,.0f}"
-        yield ConstraintViolation("budget", value, constraints.budget, reason, value / constraints.budget - 1)
-    months = measures.exhaustion_quantile(1 - CONFIDENCE)
-    first_exhausted_resource = measures.first_exhausted
-    if months < constraints.horizon and not _is_generic_limit(topology, measures, constraints, day):
-        reason = (
-            f"{first_exhausted_resource} has a {1 - CONFIDENCE:.0%} chance of running out "
-            f"within {months:.1f} months, before the "
-            f"{constraints.horizon:.4g}-month horizon"
-        )
-        if suggestion := suggest_dimension(topology, measures, constraints):
-            reason += VARY_HINT + suggestion
-        excess = constraints.horizon / max(months, 1e-9) - 1
-        yield ConstraintViolation("horizon", months, constraints.horizon, reason, excess)
+    return not list_exhaustions(topology, day, round(limits.horizon * DAYS_PER_MONTH), 1.0)

@@ -24,7 +24,7 @@ def explore(
     load: search.Load = 0,
     service: search.Service = "",
     on: search.ReferenceDate = "",
-    samples: Annotated[int, typer.Option(min=100, help="number of Monte Carlo samples per design")] = 4_000,
+    samples: Annotated[int, typer.Option(min=100, help="number of Monte Carlo samples per design")] = 20_000,
     seed: Seed = 0,
     as_json: Json = False,
     prices: inputs.Prices = None,

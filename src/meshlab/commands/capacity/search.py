@@ -16,7 +16,7 @@ from meshlab.commands.output import (
 )
 
 if TYPE_CHECKING:
-    from meshlab.api.analysis.designs import Comparison
+    from meshlab.api.analysis.design_search import DesignSearch
     from meshlab.model import Topology
 
 ALL_DIMENSIONS = "all"
@@ -85,7 +85,7 @@ def run_search(
     *,
     log_progress: bool = True,
     **options: Any,
-) -> Comparison:
+) -> DesignSearch:
     """Call `search_designs` with `options`, reporting progress on stderr at most once per second.
 
     Without `log_progress`, it only shows a status line on a terminal.

@@ -1,4 +1,4 @@
-"""A plot of the frontier of a chain search: failed requests and latency against the monthly bill."""
+"""A plot of the frontier of a design search: failed requests and latency against the monthly bill."""
 
 from __future__ import annotations
 
@@ -8,11 +8,10 @@ from itertools import cycle
 from typing import TYPE_CHECKING, cast
 
 from meshlab.capacity.explore.chains.scores import ScoredDesign
-from meshlab.capacity.explore.chains.search import ChainSearch
+from meshlab.capacity.explore.exploration import Exploration
 from meshlab.simulate.paths.hops import format_failed_share
 from meshlab.simulate.verdict.row import Status
 from meshlab.views import style
-from meshlab.views.plots.pareto_front import ask_for_prices
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -31,25 +30,37 @@ _MIN_LABEL_DISTANCE = 0.025
 _MAX_DECADES_WITH_MINOR_LABELS = 2
 
 
-def plot_frontier(search: ChainSearch, ax: Axes | None = None) -> Figure:
+def plot_frontier(search: Exploration, ax: Axes | None = None) -> Figure:
     """Plot the failed requests on `ax`, or on a new figure that has each group's p99 below them."""
     from matplotlib.figure import Figure
 
     if not any(design.usd_per_month for design in search.designs.values()):
-        return ask_for_prices(ax)
-    if ax is None:
+        return _ask_for_prices(ax)
+    if ax is None and search.today.chains:
         ax, lower = Figure(figsize=(9.0, 5.6), layout="constrained").subplots(
             2, sharex=True, height_ratios=(5, 2)
         )
         _plot_latency(lower, search)
         lower.set_xlabel("USD per month")
     else:
+        ax = ax or Figure(figsize=(9.0, 4.4), layout="constrained").add_subplot()
         ax.set_xlabel("USD per month")
     _plot_failed_requests(ax, search)
     return cast("Figure", ax.figure)
 
 
-def _plot_failed_requests(ax: Axes, search: ChainSearch) -> None:
+def _ask_for_prices(ax: Axes | None) -> Figure:
+    """Write one line in place of a plot against the bill."""
+    from matplotlib.figure import Figure
+
+    ax = ax or Figure(figsize=(9.0, 0.4), layout="constrained").add_subplot()
+    ax.set_axis_off()
+    text = "This plot needs prices: set monthly-cost on the machines."
+    ax.set_title(text, loc="left", y=0, color=style.TEXT_COLOUR, fontsize=11)
+    return cast("Figure", ax.figure)
+
+
+def _plot_failed_requests(ax: Axes, search: Exploration) -> None:
     from matplotlib.ticker import FuncFormatter, LogLocator, NullFormatter
 
     frontier = search.frontier
@@ -70,12 +81,17 @@ def _plot_failed_requests(ax: Axes, search: ChainSearch) -> None:
             )
 
     for status, (label, fill) in _N_PLUS_ONE_STYLES.items():
-        mark([design for design in frontier if design.n_plus_one is status], label, "o", fill)
+        mark(
+            [design for design in frontier if design.chains and design.n_plus_one is status], label, "o", fill
+        )
+    mark([design for design in frontier if not design.chains], "frontier", "o", _DESIGN_COLOUR)
+    others = [design for design in search.compared[1:] if all(design is not other for other in frontier)]
+    mark(others, "rejected or dominated", "X", style.GRID_COLOUR)
     mark([search.today], "today", "s", style.MUTED_COLOUR, 55)
     if recommended := search.recommended:
         mark([recommended], f"recommended: {recommended.name}", "*", _RECOMMENDED_COLOUR, 260)
     _number_designs(ax, search)
-    shares = [design.failed_fraction for design in (search.today, *frontier)]
+    shares = [design.failed_fraction for design in search.compared]
     if min(shares) > 0:
         ax.set_yscale("log")
         is_narrow = math.log10(max(shares) / min(shares)) < _MAX_DECADES_WITH_MINOR_LABELS
@@ -84,11 +100,12 @@ def _plot_failed_requests(ax: Axes, search: ChainSearch) -> None:
         ax.set_ylim(min(shares) / 1.5, min(max(shares) * 1.6, 1.0))
     ax.yaxis.set_major_formatter(FuncFormatter(lambda share, _: format_failed_share(share)))
     ax.set_title("What does more money buy?", loc="left", weight="bold", color=style.TEXT_COLOUR, fontsize=13)
-    _finish(ax, search, "failed requests", budget_label="budget")
+    label = "failed requests" if search.today.chains else f"downtime of {search.today.worst_service}"
+    _finish(ax, search, label.replace("$", r"\$"), budget_label="budget")
 
 
-def _number_designs(ax: Axes, search: ChainSearch) -> None:
-    """Write each design's number beside it, unless that would cover the number of a better one."""
+def _number_designs(ax: Axes, search: Exploration) -> None:
+    """Write each design's number or name beside it, unless that would cover the label of a better one."""
     bills = [design.usd_per_month for design in (search.today, *search.frontier)]
     min_distance = _MIN_LABEL_DISTANCE * (max(bills) - min(bills))
     numbered: list[float] = []
@@ -96,13 +113,13 @@ def _number_designs(ax: Axes, search: ChainSearch) -> None:
         usd = design.usd_per_month
         if design is not search.today and all(abs(usd - other) > min_distance for other in numbered):
             numbered.append(usd)
-            number, point = design.name.rpartition("-")[2], (usd, design.failed_fraction)
+            number, point = design.name.removeprefix("design-"), (usd, design.failed_fraction)
             ax.annotate(
                 number, point, (7, 7), textcoords="offset points", fontsize=9, color=style.MUTED_COLOUR
             )
 
 
-def _plot_latency(ax: Axes, search: ChainSearch) -> None:
+def _plot_latency(ax: Axes, search: Exploration) -> None:
     for group, (marker, colour) in zip(search.today.p99_by_group, cycle(_GROUP_STYLES)):
         designs = [design for design in search.frontier if design.p99_by_group[group] < math.inf]
         points = [d.usd_per_month for d in designs], [1000 * d.p99_by_group[group] for d in designs]
@@ -113,7 +130,7 @@ def _plot_latency(ax: Axes, search: ChainSearch) -> None:
     _finish(ax, search, "p99 of the\nslowest chain, ms", budget_label="_")
 
 
-def _finish(ax: Axes, search: ChainSearch, y_label: str, budget_label: str) -> None:
+def _finish(ax: Axes, search: Exploration, y_label: str, budget_label: str) -> None:
     bills = [design.usd_per_month for design in (search.today, *search.frontier)]
     if search.limits.budget < 1.5 * max(bills):
         ax.axvline(search.limits.budget, color=style.MUTED_COLOUR, ls="--", lw=1, label=budget_label)

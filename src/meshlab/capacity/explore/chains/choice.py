@@ -1,28 +1,27 @@
-"""Choose the design to recommend, and find how often it stays the choice when the uncertain failure rates vary.
+"""Choose the design to recommend, and find how often it stays the choice when the uncertain inputs vary.
 
-The promise is the availability and latency that the user requires. A draw is one Monte Carlo sample of the failure
-rates. A level is the largest single loss that a chain survives; `simulate.verdict.table` defines it, and N+1.
+The promise is the availability and latency that the user requires. A draw is one Monte Carlo sample of the
+inputs. A level is the largest single loss that a chain survives; `simulate.verdict.table` defines it, and N+1.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
 from meshlab.capacity.explore.chains.scores import NO_WORSE, ScoredDesign, Scorer, Shortfall
-from meshlab.simulate.availability.long_run import sample_chain_year
+from meshlab.capacity.explore.measures import NEGLIGIBLE_DOWNTIME, is_worse
+from meshlab.simulate.availability.uncertain_inputs import Draws, InputSampler, Measurement
 from meshlab.simulate.verdict.row import Status
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-type Draws = dict[str, NDArray[np.float64]]
-
-DRAWS = 600
+DRAWS = 1_500
 MATERIAL = 0.05
 """A design wins a draw unless the choice for that draw is cheaper, or fails fewer requests, by more than this share."""
 SETTLED = 0.95
@@ -35,7 +34,8 @@ _MIN_EFFECT = 0.1
 class Figures(NamedTuple):
     """What the choice depends on. `failed` is the share of requests that fail.
 
-    `shortfall` is the sum of the chains' `Shortfall`. A design `is_worse` than today's if any chain is, for any group.
+    `shortfall` is the sum of the `Shortfall` of the chains and the other services, and `downtime` the sum of these
+    services' unavailabilities. A design `is_worse` than today's if any of them is, for any group of users.
     `usd` is the monthly bill, which the budget limits. `moving_usd` is the price of the move for each month.
     """
 
@@ -46,6 +46,7 @@ class Figures(NamedTuple):
     shortfall: int = 0
     is_worse: bool = False
     moving_usd: float = 0.0
+    downtime: float = 0.0
 
     @property
     def total_usd(self) -> float:
@@ -57,52 +58,70 @@ class Figures(NamedTuple):
 class Certainty:
     """How often the recommendation wins against `rival_count` similar designs, and against which it loses most.
 
-    `measurement` is the input that decides most. The design wins `wins_if_low` of the draws in which that is in the
-    lowest third of its range, and `wins_if_high` of those in the highest. It is empty if no input decides.
+    `gains` is the share of the draws in which it fails materially fewer requests than the current design.
+    `measurement` is the measurable input that decides most, and `advice` says how to measure it. Both are empty if none
+    decides. The design wins `wins_if_low` of the draws in which that is in the lowest third of its range, and
+    `wins_if_high` of those in the highest. If it wins anyway, these two count the draws in which it gains.
     """
 
     wins: float
+    gains: float
     rival_count: int
     runner_up: str = ""
     measurement: str = ""
+    advice: str = ""
     wins_if_low: float | None = None
     wins_if_high: float | None = None
 
 
 def get_figures(design: ScoredDesign, today: ScoredDesign, scorer: Scorer) -> Figures:
     pairs = {chain: (score, today.chains[chain]) for chain, score in design.chains.items()}
+    shortfall = sum(scorer.find_shortfall(chain, new, old) for chain, (new, old) in pairs.items())
+    sacrificed = scorer.list_sacrificed_services(design, today)
+    harms_a_chain = any(
+        new.is_less_reliable_than(old) or new.list_slower_groups(old) for new, old in pairs.values()
+    )
     return Figures(
         usd=design.usd_per_month,
-        failed=design.failed_fraction,
+        failed=max(design.failed_fraction, NEGLIGIBLE_DOWNTIME),
         p99_s=design.p99_s,
         keeps_promise=design.keeps_promise,
-        shortfall=sum(scorer.find_shortfall(chain, new, old) for chain, (new, old) in pairs.items()),
-        is_worse=any(
-            new.is_less_reliable_than(old) or new.list_slower_groups(old) for new, old in pairs.values()
-        ),
+        shortfall=shortfall + len(sacrificed) * Shortfall.WORSE,
+        is_worse=harms_a_chain or bool(sacrificed),
         moving_usd=design.moving_usd,
+        downtime=sum(design.downtimes.values()),
     )
 
 
 def describe_rule(design: ScoredDesign, today: ScoredDesign, scorer: Scorer) -> str:
     """Return why `choose` chose a design. It claims only what is true of that design."""
     misses_requirement = get_figures(design, today, scorer).shortfall
+    judged = " or ".join(
+        noun for noun, names in (("chain", scorer.weights), ("service", scorer.services)) if names
+    )
     if scorer.has_promise:
         rule = "it is the cheapest that keeps the promise"
-        return rule if misses_requirement else f"{rule} and makes no other chain worse"
+        return rule if misses_requirement else f"{rule} and makes no other {judged or 'service'} worse"
+    if not scorer.weights:
+        best = "has the least downtime within the budget" if scorer.has_limits else "is the cheapest"
+        rule = f"it {best} of those that are not rejected"
+        return rule if misses_requirement else f"{rule} and make no service worse"
     if scorer.has_limits:
         rule = "it fails the fewest requests within the budget"
         return rule if misses_requirement else f"{rule}, of those in which no chain survives less than today"
     if misses_requirement:
         return "it comes closest to N+1 capacity for every chain without making one worse"
     spare = "has N+1 capacity" if design.n_plus_one is Status.HOLDS else "may have N+1 capacity"
-    return f"it is the cheapest that {spare}, keeps each chain's data, and makes no chain worse for any users"
+    return (
+        f"it is the cheapest that {spare}, keeps each chain's data, and makes no {judged} worse for any users"
+    )
 
 
 def choose(designs: Sequence[Figures], budget: float, has_promise: bool) -> int | None:
     """Return the index of the design that `describe_rule` describes; None if none keeps the budget and the promise.
 
-    Of designs that fail equally many requests, one that is no worse than today's wins.
+    Of designs that fail equally many requests, one that is no worse than today's wins. The downtime of the other
+    services decides next, and then the p99.
     """
     allowed = [design for design in designs if design.keeps_promise and design.usd <= budget]
     if not allowed:
@@ -113,8 +132,57 @@ def choose(designs: Sequence[Figures], budget: float, has_promise: bool) -> int 
         lowest_usd = min(design.total_usd for design in allowed)
         allowed = [design for design in allowed if design.total_usd <= lowest_usd + _PRICE_TIE_USD]
     fewest = min(design.failed for design in allowed)
-    best = (design for design in allowed if design.failed <= fewest * NO_WORSE)
-    return designs.index(min(best, key=lambda item: (item.is_worse, item.p99_s, round(item.total_usd))))
+    best = [design for design in allowed if design.failed <= fewest * NO_WORSE]
+    best = [design for design in best if not design.is_worse] or best
+    least_downtime = min(design.downtime for design in best)
+    best = [design for design in best if not is_worse(design.downtime, least_downtime)]
+    return designs.index(min(best, key=lambda design: (design.p99_s, round(design.total_usd))))
+
+
+class DesignSampler:
+    """Draws the failures of the designs that one scorer has judged. All get the same draws of the inputs."""
+
+    def __init__(self, scorer: Scorer, seed: int) -> None:
+        self.inputs = InputSampler(DRAWS, seed)
+        self._scorer = scorer
+        self._shares: dict[tuple[str | float, ...], Draws] = {}
+
+    def sample(self, design: ScoredDesign, name: str) -> Draws:
+        """Return a chain's failed share, or a service's downtime. Designs with the very same figure share the draws."""
+        year = design.chains[name].year if name in design.chains else None
+        key = (name, year.outage, year.degraded, year.failover) if year else (name, design.downtimes[name])
+        if key not in self._shares:
+            topology = self._scorer.prepare(design.topology)
+            if year:
+                self._shares[key] = self.inputs.sample_chain(topology, name, year)
+            else:
+                self._shares[key] = self.inputs.sample_service(topology, name)
+        return self._shares[key]
+
+    def sample_failed(self, design: ScoredDesign) -> Draws:
+        """Return the design's `failed_fraction` in each draw."""
+        weights = self._scorer.weights or dict.fromkeys(filter(None, [design.worst_service]), 1.0)
+        return sum((weight * self.sample(design, name) for name, weight in weights.items()), np.zeros(DRAWS))
+
+    def find_gains(self, design: ScoredDesign, today: ScoredDesign) -> NDArray[np.bool_]:
+        """Return in which draws a design fails materially fewer requests than the current one."""
+        return self.sample_failed(design) * (1 + MATERIAL) < self.sample_failed(today)
+
+    def list_figures(self, design: ScoredDesign, today: ScoredDesign) -> list[Figures]:
+        """Return a design's figures in each draw. Without limits, a chain that is no worse must stay so."""
+        scorer = self._scorer
+        usual = get_figures(design, today, scorer)
+        keeps_promise = np.full(
+            DRAWS, all(scorer.is_fast_enough(c, s.year) for c, s in design.chains.items())
+        )
+        for name in scorer.min_success:
+            keeps_promise &= self.sample(design, name) <= scorer.get_max_failed(name)
+        for chain, score in design.chains.items():
+            if not (scorer.has_limits or score.is_less_reliable_than(today.chains[chain])):
+                keeps_promise &= self.sample(design, chain) <= self.sample(today, chain) * (1 + MATERIAL)
+        failed = self.sample_failed(design).clip(min=NEGLIGIBLE_DOWNTIME)
+        rows = zip(failed.tolist(), keeps_promise.tolist(), strict=True)
+        return [usual._replace(failed=share, keeps_promise=kept) for share, kept in rows]
 
 
 def assess_certainty(
@@ -124,14 +192,10 @@ def assess_certainty(
     scorer: Scorer,
     seed: int,
 ) -> Certainty:
-    """Choose again for each draw of the failure rates. All designs get the same draws."""
-    inputs: Draws = {}
+    """Choose again for each draw of the failure rates, the repair times and the request limits."""
+    sampler = DesignSampler(scorer, seed)
     designs = (recommended, *rivals)
-    today_failed = _draw_failed_shares(today, scorer, seed, inputs)
-    draws = []
-    for design in designs:
-        failed = _draw_failed_shares(design, scorer, seed, inputs)
-        draws.append(_list_figures(design, get_figures(design, today, scorer), failed, today_failed, scorer))
+    draws = [sampler.list_figures(design, today) for design in designs]
     wins = np.zeros(DRAWS, bool)
     defeats = dict.fromkeys((rival.name for rival in rivals), 0)
     for draw, figures in enumerate(zip(*draws, strict=True)):
@@ -139,44 +203,19 @@ def assess_certainty(
         wins[draw] = winner is not None and _is_as_good(figures[0], figures[winner])
         if winner and not wins[draw]:  # index 0 is the recommended design itself
             defeats[designs[winner].name] += 1
-    share = float(wins.mean())
+    gains = sampler.find_gains(recommended, today)
     runner_up = max(defeats, key=lambda name: defeats[name]) if any(defeats.values()) else ""
-    splits = _split_wins(wins, inputs) if share < SETTLED else {}
-    effects = {name: abs(if_low - if_high) for name, (if_low, if_high) in splits.items()}
-    measurement = max(effects, key=effects.__getitem__, default="")
-    if not measurement or effects[measurement] < _MIN_EFFECT:
-        return Certainty(share, len(rivals), runner_up)
-    wins_if_low, wins_if_high = splits[measurement]
-    return Certainty(share, len(rivals), runner_up, measurement, wins_if_low, wins_if_high)
+    certainty = Certainty(float(wins.mean()), float(gains.mean()), len(rivals), runner_up)
+    if certainty.wins < SETTLED:
+        return _add_measurement(certainty, wins, sampler.inputs.measurable)
+    if claims_gain(recommended, today) and certainty.gains < SETTLED:
+        return _add_measurement(certainty, gains, sampler.inputs.measurable)
+    return certainty
 
 
-def _draw_failed_shares(design: ScoredDesign, scorer: Scorer, seed: int, inputs: Draws) -> Draws:
-    """Return each chain's failed share in each draw, and add the draws of its inputs to `inputs`."""
-    topology = scorer.prepare(design.topology)
-    shares = {}
-    for chain, score in design.chains.items():
-        draws = sample_chain_year(topology, chain, score.year, DRAWS, seed)
-        inputs |= draws.inputs
-        shares[chain] = draws.failed_fractions
-    return shares
-
-
-def _list_figures(
-    design: ScoredDesign, usual: Figures, shares: Draws, today_shares: Draws, scorer: Scorer
-) -> list[Figures]:
-    """Return a design's figures in each draw of its chains' failed shares."""
-    failed, keeps_promise = np.zeros(DRAWS), np.ones(DRAWS, bool)
-    shortfall = np.full(DRAWS, usual.shortfall)
-    for chain, score in design.chains.items():
-        failed += scorer.weights[chain] * shares[chain]
-        keeps_promise &= shares[chain] <= scorer.get_max_failed(chain)
-        keeps_promise &= scorer.is_fast_enough(chain, score.year)
-        if not scorer.has_limits:
-            shortfall[shares[chain] > today_shares[chain] * NO_WORSE] += Shortfall.WORSE
-    rows = zip(failed.tolist(), keeps_promise.tolist(), shortfall.tolist(), strict=True)
-    return [
-        usual._replace(failed=share, keeps_promise=kept, shortfall=missed) for share, kept, missed in rows
-    ]
+def claims_gain(design: ScoredDesign, today: ScoredDesign) -> bool:
+    """Return whether a design fails materially fewer requests than the current one, with the inputs as stated."""
+    return is_worse(today.failed_fraction, design.failed_fraction)
 
 
 def _is_as_good(design: Figures, winner: Figures) -> bool:
@@ -185,13 +224,19 @@ def _is_as_good(design: Figures, winner: Figures) -> bool:
     return design.keeps_promise and is_as_reliable and design.total_usd <= winner.total_usd * (1 + MATERIAL)
 
 
-def _split_wins(
-    wins: NDArray[np.bool_], inputs: Mapping[str, NDArray[np.float64]]
-) -> dict[str, tuple[float, float]]:
-    """Return the shares of wins in the lowest and in the highest third of each input that varies."""
+def _add_measurement(
+    certainty: Certainty, successes: NDArray[np.bool_], inputs: Mapping[Measurement, Draws]
+) -> Certainty:
+    """Name the input whose lowest and highest thirds differ most in their share of successes, if one matters."""
     shares = {}
-    for name, values in inputs.items():
-        if np.ptp(values):
-            lowest, _, highest = np.array_split(wins[np.argsort(values, kind="stable")], 3)
-            shares[name] = float(lowest.mean()), float(highest.mean())
-    return shares
+    for measurement, values in inputs.items():
+        lowest, _, highest = np.array_split(successes[np.argsort(values, kind="stable")], 3)
+        shares[measurement] = float(lowest.mean()), float(highest.mean())
+    effects = {measurement: abs(if_low - if_high) for measurement, (if_low, if_high) in shares.items()}
+    if max(effects.values(), default=0.0) < _MIN_EFFECT:
+        return certainty
+    best = max(effects, key=effects.__getitem__)
+    if_low, if_high = shares[best]
+    return replace(
+        certainty, measurement=best.name, advice=best.advice, wins_if_low=if_low, wins_if_high=if_high
+    )

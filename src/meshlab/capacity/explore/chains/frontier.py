@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Container, Mapping
 
 from meshlab.capacity.explore.chains.fronts import Point, Tolerance, select_front
 from meshlab.capacity.explore.chains.scores import ScoredDesign, rate_groups
+from meshlab.capacity.explore.measures import NEGLIGIBLE_DOWNTIME
 
 USD_TOLERANCE = 0.002
 """A smaller share of the bill does not justify a change."""
@@ -27,7 +29,16 @@ def select_frontier[Key](
         design = designs[key]
         groups = rate_groups(score.year.p99_by_group for score in design.chains.values())
         flaws = (key not in eligible, not design.keeps_levels, not design.may_have_n_plus_one)
-        return Point(design.usd_per_month, (design.failed_fraction, design.p99_s, *groups, *flaws))
+        downtimes = (max(share, NEGLIGIBLE_DOWNTIME) for share in design.downtimes.values())
+        # A request type counts as a group of users does, which also keeps sampling noise from counting.
+        p99s = {
+            kind: design.latencies[kind].p99.value if kind in design.latencies else math.inf
+            for kind in today.latencies
+        }
+        failed = max(design.failed_fraction, NEGLIGIBLE_DOWNTIME)
+        return Point(
+            design.usd_per_month, (failed, design.p99_s, *groups, *downtimes, *rate_groups([p99s]), *flaws)
+        )
 
     keys = [key for key, design in designs.items() if design.keeps_promise] or list(designs)
     points = {key: to_point(key) for key in keys}

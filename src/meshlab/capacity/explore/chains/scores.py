@@ -1,23 +1,34 @@
 """Score a design in its owner's terms: failed requests, each user group's p99, and the bill.
 
+A service that is not a chain, such as the Kubernetes API, is judged by its downtime and the p99 of its requests.
+
 The promise is what the user requires: a share of requests that succeed, and a highest p99.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from datetime import date
 from enum import IntEnum
 from functools import cached_property
 
+from meshlab.base.units import humanize_duration
 from meshlab.capacity.cost.bill import compute_monthly_total
 from meshlab.capacity.cost.price_sampling import PriceSampler
-from meshlab.capacity.explore.limits import Limits
+from meshlab.capacity.explore.limits import ConstraintViolation, Limits
+from meshlab.capacity.explore.measures import (
+    DesignMeasurer,
+    find_worst_service,
+    is_worse,
+    list_distinct_services,
+)
 from meshlab.model import Topology
 from meshlab.model.resolved_design import ResolvedDesign, resolve
+from meshlab.simulate.availability.exact.services import MINUTES_PER_YEAR, DowntimeSolver
 from meshlab.simulate.availability.long_run import YearlyRequests, estimate_chain_year
+from meshlab.simulate.latency import Latency
 from meshlab.simulate.verdict.finding import Finding, combine_statuses
 from meshlab.simulate.verdict.losses import Level
 from meshlab.simulate.verdict.row import Problem, Status
@@ -26,6 +37,9 @@ from meshlab.simulate.verdict.table import get_loss_table
 NO_WORSE = 1.02
 """A design that fails up to this multiple of another's requests is no worse."""
 _SAME_P99 = 1.1
+_SAME_FAILING = 0.01
+"""A smaller rise in the share of a request type that fails could be sampling noise."""
+_BUDGET = "budget"
 _GROUP_P99_EXPONENT = 0.1
 """With this power, a group's p99 must be a fifth lower to count as much as 2 % fewer failed requests."""
 
@@ -50,7 +64,8 @@ class Shortfall(IntEnum):
     NONE = 0
     SLOWER = 1
     NO_N_PLUS_ONE = 2
-    WORSE = 3
+    WORSE = 1_000
+    """In a sum over the chains, no other gain makes up for it."""
 
 
 @dataclass(frozen=True)
@@ -98,20 +113,61 @@ def _passes(finding: Finding) -> bool:
 
 @dataclass(frozen=True)
 class ScoredDesign:
-    """A whole cluster with its figures. `unpriced` lists bill items.
+    """A whole cluster with its figures.
 
-    `changes` lead to it from the current one, and `moving_usd` is what the move adds to each month of the horizon.
+    Attributes
+    ----------
+    changes, moving_usd
+        What leads to it from the current cluster, and what that move adds to each month of the horizon.
+    usd_range
+        The 90 % interval of the bill.
+    downtimes, latencies
+        The unavailability of each judged service that is not among the `chains`, and each judged request type.
+    failed_fraction
+        The share of the requests to the chains that fails. Without chains, it is the `worst_service`'s downtime.
+    violations
+        Why it cannot be recommended.
+    unpriced
+        The items that the bill lacks.
     """
 
     name: str
     topology: Topology
     changes: tuple[str, ...]
     usd_per_month: float
+    usd_range: tuple[float, float]
     chains: Mapping[str, ChainScore]
+    downtimes: Mapping[str, float]
+    latencies: Mapping[str, Latency]
     failed_fraction: float
-    keeps_promise: bool
+    violations: tuple[ConstraintViolation, ...]
     unpriced: tuple[str, ...] = ()
     moving_usd: float = 0.0
+
+    @property
+    def keeps_promise(self) -> bool:
+        """Whether it meets every requirement, apart from the budget."""
+        return all(violation.constraint == _BUDGET for violation in self.violations)
+
+    @property
+    def worst_service(self) -> str:
+        return find_worst_service(self.topology, self.downtimes)
+
+    def list_worse_services(self, today: ScoredDesign) -> list[str]:
+        """Return the services that are down noticeably longer than in the current design."""
+        return [name for name, share in self.downtimes.items() if is_worse(share, today.downtimes[name])]
+
+    def list_worse_requests(self, today: ScoredDesign) -> list[str]:
+        """Return the request types that are slower or fail more than in the current design, beyond sampling noise."""
+        pairs = (
+            (new, today.latencies[kind]) for kind, new in self.latencies.items() if kind in today.latencies
+        )
+        return [
+            new.request
+            for new, old in pairs
+            if (is_slower(new.p99.value, old.p99.value) and new.p99.low > old.p99.high)
+            or new.failing > old.failing + _SAME_FAILING
+        ]
 
     @cached_property
     def p99_by_group(self) -> dict[str, float]:
@@ -124,8 +180,8 @@ class ScoredDesign:
 
     @property
     def p99_s(self) -> float:
-        """The highest p99 of any chain and group of users."""
-        return max(score.year.p99_s for score in self.chains.values())
+        """The highest p99 of any chain and group of users; 0 without chains."""
+        return max((score.year.p99_s for score in self.chains.values()), default=0.0)
 
     @property
     def n_plus_one(self) -> Status:
@@ -151,11 +207,15 @@ class Scorer:
     levels
         The largest loss that each chain survives in the current design.
     min_success
-        The share of a chain's requests that is promised to succeed.
+        The share of a chain's requests that is promised to succeed, or a service's promised availability.
     max_p99_s
-        The promised p99, by chain or by group of users.
+        The promised p99, by chain, by group of users or by request type.
     budget
         The highest bill in USD per month; infinite without a budget.
+    services
+        The other services that are judged.
+    measurer
+        Measures the request types; None if the designs do not differ in them.
     """
 
     weights: Mapping[str, float]
@@ -165,6 +225,9 @@ class Scorer:
     min_success: Mapping[str, float]
     max_p99_s: Mapping[str, float]
     budget: float
+    services: tuple[str, ...]
+    measurer: DesignMeasurer | None
+    measure_downtimes: DowntimeSolver = field(default_factory=DowntimeSolver, compare=False)
 
     @property
     def has_promise(self) -> bool:
@@ -207,19 +270,66 @@ class Scorer:
         """Return a whole cluster with the figures that `availability` and `cost` give for it."""
         running = self.prepare(topology)
         chains = {chain: self.score_chain(running, chain) for chain in self.weights}
+        downtimes = self.measure_downtimes(running, self.services)
+        failed = sum(weight * chains[chain].year.failed_fraction for chain, weight in self.weights.items())
         bill = compute_monthly_total(running, sampler)
-        return ScoredDesign(
+        design = ScoredDesign(
             name=name,
             topology=topology,
             changes=tuple(changes),
             usd_per_month=bill.monthly.mid,
+            usd_range=(bill.monthly.low, bill.monthly.high),
             chains=chains,
-            failed_fraction=sum(
-                weight * chains[chain].year.failed_fraction for chain, weight in self.weights.items()
-            ),
-            keeps_promise=all(self.keeps_promise(chain, score.year) for chain, score in chains.items()),
+            downtimes=downtimes,
+            latencies=self.measurer.measure_latencies(running) if self.measurer else {},
+            failed_fraction=failed if chains else downtimes.get(find_worst_service(topology, downtimes), 0.0),
+            violations=(),
             unpriced=bill.missing,
         )
+        violations = (*self._check_success(design), *self._check_p99s(design), *self._check_budget(design))
+        return replace(design, violations=violations)
+
+    def _check_success(self, design: ScoredDesign) -> Iterator[ConstraintViolation]:
+        for name, minimum in self.min_success.items():
+            if name in design.chains:
+                failed = design.chains[name].year.failed_fraction
+                reason = f"{1 - failed:.4%} of the requests to {name} succeed"
+            else:
+                failed = design.downtimes[name]
+                minutes, allowed = (MINUTES_PER_YEAR * share for share in (failed, 1 - minimum))
+                reason = f"{name} is down {minutes:,.1f} minutes per year, where {allowed:,.1f} are allowed"
+            if failed > 1 - minimum:
+                excess = failed / (1 - minimum) - 1
+                yield ConstraintViolation(f"min-availability {name}", 1 - failed, minimum, reason, excess)
+
+    def _check_p99s(self, design: ScoredDesign) -> Iterator[ConstraintViolation]:
+        p99s = {kind: latency.p99.value for kind, latency in design.latencies.items()}
+        p99s |= design.p99_by_group | {chain: score.year.p99_s for chain, score in design.chains.items()}
+        for name, maximum in self.max_p99_s.items():
+            # A group of users that calls none of the judged chains gets the p99 of the slowest.
+            if (p99_s := p99s.get(name, design.p99_s)) > maximum:
+                wait = (
+                    humanize_duration(p99_s)
+                    if p99_s < math.inf
+                    else "unbounded, because too many requests fail"
+                )
+                excess = p99_s / (maximum or 1) - 1
+                yield ConstraintViolation(
+                    f"max-latency {name}", p99_s, maximum, f"the p99 of {name} is {wait}", excess
+                )
+
+    def _check_budget(self, design: ScoredDesign) -> Iterator[ConstraintViolation]:
+        if (usd := design.usd_per_month) > self.budget:
+            reason = f"it costs {usd:,.0f} USD per month, above the budget of {self.budget:,.0f}"
+            yield ConstraintViolation(_BUDGET, usd, self.budget, reason, usd / (self.budget or 1) - 1)
+
+    def list_sacrificed_services(self, design: ScoredDesign, today: ScoredDesign) -> list[str]:
+        """Return the services and request types that are worse than today, unless the promise sets their limit."""
+        services = (name for name in design.list_worse_services(today) if name not in self.min_success)
+        return [
+            *services,
+            *(kind for kind in design.list_worse_requests(today) if kind not in self.max_p99_s),
+        ]
 
     def keeps_promise(self, chain: str, year: YearlyRequests) -> bool:
         """Return whether a chain keeps each promise that concerns it."""
@@ -260,9 +370,19 @@ class Scorer:
 
 
 def build_scorer(
-    topology: Topology, chains: Sequence[str], limits: Limits, day: date, last_day: int
+    topology: Topology,
+    chains: Sequence[str],
+    limits: Limits,
+    day: date,
+    last_day: int,
+    services: Sequence[str] | None = None,
+    measurer: DesignMeasurer | None = None,
 ) -> Scorer:
-    """Return the scorer of some chains. One without a stated rate counts as much as the mean of the others."""
+    """Return the scorer of some chains and `services`, and of the services that the limits name.
+
+    By default, the services are the applications: no other runs on the workers that a search of the chains changes.
+    A chain without a stated rate counts as much as the mean of the others.
+    """
     design = resolve(topology, day).upgraded
     table = get_loss_table(design)
     levels = {chain: table.find_possible_level(chain) for chain in chains}
@@ -275,14 +395,19 @@ def build_scorer(
     min_success = sorted(limits.availability.items(), key=lambda item: item[1])
     max_p99_s = sorted(limits.latency.items(), key=lambda item: -item[1])
     weights = {chain: (rate or assumed) / total for chain, rate in rates.items()}
-    success_by_chain = {mains[name]: share for name, share in min_success if name in mains}
+    success_by_name = {mains.get(name, name): share for name, share in min_success}
     p99_by_name = {mains.get(name, name): seconds for name, seconds in max_p99_s}
+    if services is None:
+        applications = {workload.name for workload in design.topology.applications}
+        services = [name for name in list_distinct_services(design.topology) if name in applications]
     return Scorer(
         weights,
         day,
         last_day,
         levels,
-        min_success=success_by_chain,
+        min_success=success_by_name,
         max_p99_s=p99_by_name,
         budget=limits.budget,
+        services=tuple(name for name in dict.fromkeys((*services, *success_by_name)) if name not in mains),
+        measurer=measurer,
     )

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.chain_layouts import ChainOptions, Layout, complete, list_variable_chains
 from meshlab.capacity.explore.chain_servers import ServerCatalogue, list_errors
-from meshlab.capacity.explore.chains.choice import MATERIAL, Certainty, assess_certainty, choose, get_figures
+from meshlab.capacity.explore.chains.choice import MATERIAL, assess_certainty, choose, get_figures
 from meshlab.capacity.explore.chains.combining import (
     Combination,
     combine,
@@ -45,6 +45,7 @@ from meshlab.capacity.explore.chains.local_search import (
 )
 from meshlab.capacity.explore.chains.scores import ScoredDesign, Scorer, build_scorer, is_slower, rate_groups
 from meshlab.capacity.explore.designs import CURRENT_DESIGN_NAME
+from meshlab.capacity.explore.exploration import Exploration
 from meshlab.capacity.explore.limits import Limits
 from meshlab.capacity.explore.measures import DAYS_PER_MONTH
 from meshlab.capacity.forecast.checks import ClusterDemand
@@ -72,46 +73,6 @@ class _StepRank(NamedTuple):
     usd: float
 
 
-@dataclass(frozen=True)
-class ChainSearch:
-    """The result of `search_chains`.
-
-    Attributes
-    ----------
-    frontier
-        The designs that no other beats, cheapest first. If some keep the promise, it has only those.
-        One that is not eligible beats none that is, and the recommended one is always among them.
-    steps
-        The best changes of one step, the best first.
-    rivals
-        Further designs with which the recommended one was compared.
-    tolerance
-        A design is left out if a cheaper one is within this share of its failed requests and its p99.
-    unfinished
-        The chains whose search reached its limit.
-    unusable_sites
-        By chain, the hosted and candidate sites that have no server for it, each with the reason.
-    """
-
-    today: ScoredDesign
-    frontier: tuple[ScoredDesign, ...]
-    recommended: ScoredDesign | None
-    certainty: Certainty | None
-    steps: tuple[ScoredDesign, ...]
-    rivals: tuple[ScoredDesign, ...]
-    scorer: Scorer
-    limits: Limits
-    layout_count: int
-    tolerance: float
-    unfinished: tuple[str, ...]
-    unusable_sites: dict[str, dict[str, str]]
-
-    @property
-    def designs(self) -> dict[str, ScoredDesign]:
-        """Every design by its name, starting with the current one."""
-        return {design.name: design for design in (self.today, *self.frontier, *self.steps, *self.rivals)}
-
-
 def list_searched_chains(topology: Topology, limits: Limits, service: str, day: date) -> list[str]:
     """Return the chains that a search with these arguments is about; none if they concern another service."""
     chains = list_variable_chains(topology, day)
@@ -131,7 +92,7 @@ def search_chains(
     seed: int = 0,
     scheduler: str = "",
     progress: Progress | None = None,
-) -> ChainSearch | None:
+) -> Exploration | None:
     """Search the designs of some chains, on a Dask `scheduler` if given. Return None if failure rates are missing."""
     scorer = build_scorer(topology, chains, limits, day, round(limits.horizon * DAYS_PER_MONTH))
     sampler = PriceSampler(DEFAULT_SAMPLE_COUNT, seed, topology=topology)
@@ -242,7 +203,7 @@ class _Search:
             done.append(next(results))
         return [*done, *results]
 
-    def run(self) -> ChainSearch:
+    def run(self) -> Exploration:
         today, scorer = self._today, self._scorer
         base, site_costs = self._build.base, self._site_costs
         searches = [
@@ -284,7 +245,7 @@ class _Search:
             chain: _explain_unusable_sites(base, scorer, options)
             for chain, options in self._build.options.items()
         }
-        return ChainSearch(
+        return Exploration(
             today=today,
             frontier=tuple(frontier.values()),
             recommended=recommended,

@@ -13,8 +13,9 @@ from typing import NamedTuple
 
 from meshlab.capacity.cost.hardware import estimate_purchase
 from meshlab.capacity.cost.offers import sum_setup_fees
-from meshlab.capacity.evaluated_design import EvaluatedDesign, is_worse
+from meshlab.capacity.evaluated_design import EvaluatedDesign
 from meshlab.capacity.examples import list_example_notes
+from meshlab.capacity.explore.measures import is_worse
 from meshlab.capacity.moving.move import Move
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.chapters.sources import Sources

@@ -250,30 +250,37 @@ class Downtime:
     """The events that it depends on; only from `sample_downtime`."""
 
 
-def sample_downtime(topology: Topology, service: str, samples: int = SAMPLES, seed: int = SEED) -> Downtime:
+type Stretch = Callable[[str], NDArray[np.float64]]
+"""Returns the samples of an event's mean duration, as multiples of the usual one."""
+
+
+def sample_downtime(
+    topology: Topology, service: str, samples: int = SAMPLES, seed: int = SEED, stretch: Stretch | None = None
+) -> Downtime:
     """Return the `stopped_unavailability` of one service, without its causes."""
     topology = resolve(topology).topology
     formula = structure(topology, only=[service])[service]
-    downtime = _ServiceSolver(topology, {}, 0, None, samples, seed).sample(service, formula, {})
+    downtime = _ServiceSolver(topology, {}, 0, None, samples, seed).sample(service, formula, {}, stretch)
     return replace(downtime, events=list_events(formula))
 
 
-class DowntimeSampler:
-    """Computes the unavailability of every service in variants of one design, as `availability` does.
+class DowntimeSolver:
+    """Computes the unavailability of services in variants of one design, as `availability` does.
 
-    All variants get the same sampled failure rates, and share the results of the services that do not differ.
+    The variants share the results of the services that do not differ.
     """
 
-    def __init__(self, seed: int = SEED) -> None:
-        self._seed = seed
+    def __init__(self) -> None:
         self._results: dict[tuple[Formula, tuple[object, ...]], Downtime] = {}
 
-    def __call__(self, topology: Topology) -> dict[str, Downtime]:
+    def __call__(self, topology: Topology, services: Sequence[str] | None = None) -> dict[str, float]:
         topology = resolve(topology).topology
-        overloads = _find_overloads(topology, topology.service_names)
-        solver = _ServiceSolver(topology, overloads, 0, None, SAMPLES, self._seed)
-        formulas = structure(topology, only=topology.service_names)
-        return {name: solver.sample(name, formula, self._results) for name, formula in formulas.items()}
+        names = topology.service_names if services is None else services
+        if not names:
+            return {}
+        solver = _ServiceSolver(topology, _find_overloads(topology, names), 0, None, 1, SEED)
+        formulas = structure(topology, only=names)
+        return {name: solver.sample(name, formulas[name], self._results).point for name in names}
 
 
 def availability_notes(answers: Mapping[str, ServiceAvailability]) -> tuple[str, ...]:
@@ -379,7 +386,11 @@ class _ServiceSolver:
         return add_overloads(formula, self._overloads.get(service, ())), {}
 
     def sample(
-        self, service: str, formula: Formula, shared: dict[tuple[Formula, tuple[object, ...]], Downtime]
+        self,
+        service: str,
+        formula: Formula,
+        shared: dict[tuple[Formula, tuple[object, ...]], Downtime],
+        stretch: Stretch | None = None,
     ) -> Downtime:
         """Return only the unavailability. `shared` holds results by shape and rates, across topologies."""
         shape, names = self._find_shape(service, formula)
@@ -389,7 +400,8 @@ class _ServiceSolver:
             components = (names.get(event, event) for event in list_events(shape))
             rates = tuple(extended.get(name) or self._rate_parameters.get(name) for name in components)
             if (shape, rates) not in shared:
-                shared[shape, rates] = self._evaluate_downtime(self._compile(service, shape), names, extended)
+                diagrams = self._compile(service, shape)
+                shared[shape, rates] = self._evaluate_downtime(diagrams, names, extended, stretch)
             self._downtimes[key] = shared[shape, rates]
         return self._downtimes[key]
 
@@ -409,7 +421,11 @@ class _ServiceSolver:
         return sample_unavailability(extended[name], self._topology[name].source, samples, self._seed)
 
     def _evaluate_downtime(
-        self, diagrams: CompiledCircuit, names: Mapping[str, str], extended: Mapping[str, Reliability]
+        self,
+        diagrams: CompiledCircuit,
+        names: Mapping[str, str],
+        extended: Mapping[str, Reliability],
+        stretch: Stretch | None = None,
     ) -> Downtime:
         # One row per failure event. Column 0 holds the point estimate and the others the samples.
         unavailabilities = np.zeros((len(diagrams.events), 1 + self._zero_draws.size))
@@ -419,6 +435,9 @@ class _ServiceSolver:
                 extended[name].unavailability if name in extended else self._unavailabilities.get(name, 0.0)
             )
             row[1:] = self._get_draws(name, extended)
+            if stretch:
+                down = row[1:] * stretch(name)
+                row[1:] = down / (down + 1 - row[1:])
         results = evaluate_probabilities(diagrams, unavailabilities)
         return Downtime(float(results[0]), results[1:])
 
