@@ -44,8 +44,8 @@ search.plot()
 #
 # ## Pick one and save it
 #
-# Set `CHOICE` to any name in the table. The example site and offers are saved only if the design uses them; then
-# replace them with real ones.
+# Set `CHOICE` to any name in the table. If today's design is recommended, pick another to see what a move takes. The
+# example site and offers are saved only if the design uses them; then replace them with real ones.
 
 # %%
 CHOICE = search.recommended or "today"

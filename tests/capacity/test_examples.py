@@ -9,6 +9,7 @@ import pytest
 import meshlab
 from meshlab.api.scaffold import init_project
 from meshlab.capacity.examples import list_example_notes
+from meshlab.capacity.report.document import to_plain_text
 from support.hosted import LARGE, build_hosted_cluster, with_offers
 
 
@@ -41,7 +42,8 @@ def test_a_design_keeps_and_labels_only_the_examples_that_it_uses(
     assert ordered and all(name in note for name in ordered) and note in report.title
     plan = report.pages[0].report
     assert "invented" in plan.sources[note].text
-    assert len(plan.sections[1].blocks[0].items) == len(search.path(search.recommended))
+    changes = [to_plain_text(item) for item in plan.sections[1].blocks[0].items]
+    assert changes == [f"Stage {n}: {text}." for n, text in search.path(search.recommended)["change"].items()]
 
 
 def test_the_rates_of_the_example_project_are_labelled_until_they_are_replaced(tmp_path: Path) -> None:

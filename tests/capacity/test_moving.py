@@ -143,6 +143,14 @@ def test_chains_swap_servers_by_way_of_a_temporary_one() -> None:
     assert move.usd_once == pytest.approx(400 * sync_days / DAYS_PER_MONTH, rel=0.02)
 
 
+def test_check_accepts_the_repair_of_a_chain_despite_the_warnings_that_it_uncovers() -> None:
+    down = generate_design(5)
+    [uplink] = down.to_dict()["sites"][-1]["uplinks"]
+    repaired = down.update("site-1", uplinks=[uplink | {"bandwidth": "10Gbps"}])
+    assert {"chain-load-margin", "single-uplink"} <= set(repaired.review().to_frame().reset_index()["rule"])
+    assert repaired.check(against=down, horizon="3mo").passed
+
+
 def test_a_cheaper_server_pays_back_its_move(rented: meshlab.Cluster, tmp_path: Path) -> None:
     search = rented.explore(horizon="3mo")
     follow_path(rented, search, tmp_path)

@@ -52,7 +52,7 @@ def list_example_notes(design: Topology) -> list[str]:
     notes = []
     if machines := [machine.name for machine in design.machines if machine.offer in EXAMPLE_OFFER_NAMES]:
         notes.append(f"The prices and delivery times of {join_names(machines)} are examples, not a quote")
-    if chains := [workload.name for workload in design.workloads if _has_example_rate(workload, design)]:
+    if chains := list(dict.fromkeys(w.role for w in design.workloads if _has_example_rate(w, design))):
         notes.append(f"The request rates or limits of {join_names(chains)} are examples, not measurements")
     if SAMPLE_USAGE_NOTE in design.inputs.notes:
         notes.append(SAMPLE_USAGE_NOTE)

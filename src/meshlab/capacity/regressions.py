@@ -41,6 +41,9 @@ from meshlab.simulate.verdict.headlines import describe_finding, describe_row
 from meshlab.simulate.verdict.losses import Level
 from meshlab.simulate.verdict.row import Status
 
+_RULES_FOR_SERVING_CHAINS = ("chain-load-margin", "chain-proxy-limit", "single-uplink")
+"""These ask what else stops a chain, so they can be silent on one that fails already."""
+
 
 @dataclass(frozen=True)
 class Answer:
@@ -97,6 +100,7 @@ def _is_new(finding: Finding, before: EvaluatedDesign, after: EvaluatedDesign) -
     ======================================================  ===  ==========================================
     It is only information, or the base has it unchanged    no
     It lacks an input of servers that are newly ordered     no   An offer does not have every detail
+    It is a warning that a chain's failure has hidden       no   Else it would block the repair
     The base has no finding of its rule that is as severe   yes
     It names a component that none of those names           yes  Except an added machine, in a warning
     It is a warning that names an added machine             no   Else it would block every new worker
@@ -114,6 +118,8 @@ def _is_new(finding: Finding, before: EvaluatedDesign, after: EvaluatedDesign) -
     are_ordered = bool(machines) and all(m.offer and m.name not in before.topology for m in machines)
     if finding.severity == "warning" and finding.lacks_input and are_ordered:
         return False
+    if finding.rule in _RULES_FOR_SERVING_CHAINS and _names_repaired_chain(finding, before, after):
+        return False
     if not old:
         return True
     exempt = set()
@@ -126,6 +132,13 @@ def _is_new(finding: Finding, before: EvaluatedDesign, after: EvaluatedDesign) -
     if exempt:
         return False
     return len(new) > len(old)
+
+
+def _names_repaired_chain(finding: Finding, before: EvaluatedDesign, after: EvaluatedDesign) -> bool:
+    """Return whether a finding names a chain that fails fewer requests than in the base while nothing is down."""
+    shares = {row.service: row.failed_fraction for row in after.usual_failures}
+    rows = (row for row in before.usual_failures if row.service in finding.components)
+    return any(row.failed_fraction > shares.get(row.service, 0.0) for row in rows)
 
 
 def _find_added_machines(before: Topology, after: Topology) -> set[str]:

@@ -151,11 +151,11 @@ def _list_replicas(design: Topology) -> dict[tuple[str, str], tuple[str, ...]]:
 
 
 def _is_implied(edit: Change, before: Topology, after: Topology) -> bool:
-    """Return whether an edit only records that a server or a replica comes or goes."""
+    """Return whether an edit only records an offer, or that a server or a replica comes or goes."""
     kind, _, name = edit.component.partition(" ")
     if kind == "machine":
         return not edit.field
-    if edit.field == "offers":
+    if edit.field.startswith("offers"):
         return True
     if edit.field.partition(".")[0] not in _REPLICA_FIELDS:
         return False

@@ -61,7 +61,8 @@ def capacity_plan(
     risks = rank_risks(results, sources)
     opening = summary.summarise(results, sources, searched, risks)
     if decision and not decision.move.stages:
-        opening = replace(opening, headline=(*opening.headline, move.describe_no_move(decision, sources)))
+        no_move = ("The chosen design is the current one, so there is no move to decide.",)
+        opening = replace(opening, headline=(*opening.headline, no_move))
         decision = None
     first_page, appendix = summary.build_sections(opening, results, sources)
     front: tuple[Section | None, ...] = (first_page,)

@@ -61,12 +61,6 @@ def build_headline(decision: Decision, sources: Sources) -> tuple[Line, ...]:
     return tuple(numbered(formatting.to_sentence(text), basis) for text in texts if text)
 
 
-def describe_no_move(decision: Decision, sources: Sources) -> Line:
-    """Return the sentence for a plan whose chosen design needs no stage."""
-    text = f'The design "{decision.chosen.label}" equals the current one, so there is no move to decide.'
-    return numbered(text, _get_basis(decision, sources))
-
-
 def build_sections(decision: Decision, sources: Sources) -> tuple[Section, Section]:
     """Return the page for whoever approves the move, and a section with every change of each stage."""
     basis = _get_basis(decision, sources)
