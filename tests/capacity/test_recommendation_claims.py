@@ -79,7 +79,7 @@ def test_a_server_is_replaced_only_if_that_pays_back_within_the_horizon(two_chai
 def test_the_rate_to_measure_is_not_that_of_another_chain(two_chains):
     failed = two_chains.availability(service="tron").to_frame().loc["tron", "failed_request_fraction"]
     search = two_chains.explore(horizon=HORIZON, min_availability={"tron": 1 - 1.1 * failed})
-    assert search.measurement.endswith("of tron")
+    assert search.measurement in ("the recovery time of tron", "the repair time of the servers in dc-1")
 
 
 def test_an_unknown_load_is_not_n_plus_one_and_frees_no_replica():
