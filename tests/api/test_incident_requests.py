@@ -220,7 +220,7 @@ def test_load_that_the_counters_do_not_show_is_no_match(load):
         "ethereum", requests_per_second=100, max_requests_per_second=150, proxy={"max-in-flight": 20}
     )
     verdicts = load(COUNTERS, cluster=cluster).with_faults([spike]).replay().symptoms()["verdict"]
-    assert sorted(verdicts) == ["explained", "not observed"]
+    assert list(verdicts) == ["unexplained"]
 
 
 def test_replay_gives_the_figures_of_simulate_and_plots_both_sides(load, cluster):
@@ -264,11 +264,10 @@ def test_recommended_change_saves_what_it_promises(cluster):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("rate", [100, 200])
-def test_pod_or_machine_gives_the_same_advice(cluster, rate):
-    design = cluster.update("ethereum", requests_per_second=rate)
+def test_pod_or_machine_gives_the_same_advice(cluster):
+    design = cluster.update("ethereum", requests_per_second=200)
     pod, machine = (price(design, [{"at": "09:10", "fail": name}]) for name in ("ethereum-0-0", "worker-2"))
-    assert pod.recommended[:1] == machine.recommended[:1] and bool(pod.recommended) is (rate == 200)
+    assert pod.recommended[:1] == machine.recommended[:1] != []
 
 
 @pytest.mark.parametrize("first", ["ethereum-0-0", "worker-2"])

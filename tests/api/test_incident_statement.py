@@ -189,7 +189,7 @@ def test_added_machines_share_a_fault_that_hit_every_worker(cluster) -> None:
     ]
     incident = incident.with_faults(faults)
     changes = incident.counterfactuals()
-    assert len(changes.recommended) == 1 and "rollout" in changes.recommended[0]
+    assert changes.recommended == []
     assert changes.apply(cluster) == cluster and NO_DESIGN_NOTE in changes.notes
     assert incident.replay().repairs().empty
 

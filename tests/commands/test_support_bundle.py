@@ -152,7 +152,7 @@ def test_a_bad_rule_is_reported_by_file_and_line(meshlab, store, tmp_path):
 
 def test_reports_quote_the_line_as_text(meshlab, store, tmp_path):
     assert meshlab("incident", store, "--episode", "2", "--report", str(tmp_path / "r.html")).returncode == 0
-    html = (tmp_path / "r.html").read_text() + (tmp_path / "r-appendix.html").read_text()
+    html = (tmp_path / "r.html").read_text()
     markdown = (tmp_path / "r.md").read_text()
     assert "figure-diagrams" in html and "&lt;img src=x" in html and "<img src=x" not in html
     assert any(f"````\n{format_log_line(line)}\n````" in markdown for line in SLOW)

@@ -27,7 +27,7 @@ OFFLINE_NOTEBOOKS = {
     "03-simulate-failures": [],
     "04-see-what-users-see": [],
     "05-plan-capacity": ["decision.html"],
-    "08-write-the-post-mortem": ["post-mortem-appendix.html", "post-mortem.html"],
+    "08-write-the-post-mortem": ["post-mortem.html"],
     "appendix-model-validation": [],
 }
 """The reports that each notebook of the last release writes. The other notebooks need a cluster."""

@@ -11,11 +11,10 @@ from fakes.probe_samples import write_leader_failure
 from meshlab.commands.incidents.screen import render_screen
 from meshlab.incident.pipeline import SUMMARY_FILE, analyse_files, load_summary, read_incident
 from meshlab.incident.record import SAMPLES_FILE, Incident, begin_recording
-from meshlab.incident.report.markdown import markdown
 from meshlab.incident.store.events import iter_events
 from meshlab.model import InputError
 from meshlab.model.spec import reference
-from support.log_reports import build_log_report
+from support.log_reports import build_log_report, render_markdown
 
 STATUS_TABLE = """\
 +----------------+------------------+---------+---------+-----------+-------------------------------+
@@ -114,4 +113,4 @@ def test_clock_contradiction_cites_both_lines(tmp_path: Path) -> None:
     message = result.summary["contradictions"][0]
     assert "etcd-cp-1.log:1" in message and "etcd-cp-1.log:2" in message
     assert "contradicts" in render_screen(result.summary)
-    assert "contradicts" in markdown(build_log_report(result.incident, result.summary))
+    assert "contradicts" in render_markdown(build_log_report(result.incident, result.summary))

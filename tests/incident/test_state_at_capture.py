@@ -194,7 +194,7 @@ def test_denied_read_is_reported(tmp_path: Path) -> None:
     saved = save_snapshot(Snapshot(nodes, reads), tmp_path / "saved.zip")
     report = tmp_path / "report.html"
     result = CliRunner().invoke(app, ["incident", str(saved), "--report", str(report)])
-    appendices = [(tmp_path / f"report-appendix.{suffix}").read_text() for suffix in ("html", "md")]
+    appendices = [(tmp_path / name).read_text() for name in ("report.html", "report-appendix.md")]
     for text in (result.output, *appendices):
         assert "RBAC forbids it" in text
 

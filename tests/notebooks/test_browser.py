@@ -31,6 +31,9 @@ from notebook_lab import (
     wait_until,
 )
 
+from meshlab.base.reporting.blocks import Section, Statement
+from meshlab.incident.report.blocks import Page
+from meshlab.incident.report.html import html
 from support.clock import WAIT_TIMEOUT_S
 from support.notebook_edits import replace_code
 
@@ -234,6 +237,24 @@ def test_opening_notebook_does_not_modify_it(lab: JupyterLabServer, running_brow
         tab.wait_for_function(
             f"() => window.jupyterapp.shell.currentWidget?.context?.path === 'notebooks/{FAILURES}'"
         )
+
+
+def test_links_of_a_post_mortem_work_inside_the_viewer(lab: JupyterLabServer, running_browser: Any) -> None:
+    from playwright.sync_api import expect
+
+    cause = Section("Cause", (Statement("The disk was full.", ("geth.log:7",)),))
+    findings = Section("Findings", (Statement("It is far down the page."),) * 100)
+    page = Page("Night", "", (cause, findings), quotes={"geth.log:7": "no space left"}, main_count=1)
+    (lab.root / "post-mortem.html").write_text(html(page, {}))
+    with running_browser.new_page() as tab:
+        tab.set_default_timeout(WAIT_TIMEOUT_S * 1000)
+        tab.goto(lab.url("post-mortem.html"))
+        viewer = tab.frame_locator(".jp-HTMLViewer iframe")
+        viewer.get_by_role("button", name="geth.log:7").click()
+        assert "no space left" in viewer.locator(":popover-open").inner_text()
+        tab.keyboard.press("Escape")
+        viewer.get_by_role("link", name="Cited evidence").click()
+        expect(viewer.locator("#evidence h2")).to_be_in_viewport()
 
 
 def test_checks_detect_unreachable_control_and_overflow(running_browser: Any) -> None:

@@ -364,7 +364,7 @@ def test_post_mortem_identifies_killed_machine(cluster: BringUpObservations, scr
     assert find_leaked_secrets(execute(script, POST_MORTEM, cluster.folder)) == []
     recorded = meshlab.load_incident(cluster=cluster.folder.parent / "cluster.yaml")
     assert recorded.causes().iloc[0].components == "worker-6"
-    assert (cluster.folder.parent / "out" / "post-mortem-appendix.html").stat().st_size > 50_000
+    assert (cluster.folder.parent / "out" / "post-mortem.html").stat().st_size > 50_000
 
 
 @pytest.mark.nightly

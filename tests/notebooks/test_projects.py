@@ -80,7 +80,7 @@ def test_the_post_mortem_runs_for_a_cluster_without_chains(tmp_path: Path) -> No
     init_project(tmp_path, "starter")
     run_code(tmp_path, read_code(tmp_path, "08"))
     pages = {file.name for file in tmp_path.glob("out/*.html")}
-    assert pages == {"post-mortem.html", "post-mortem-appendix.html"}
+    assert pages == {"post-mortem.html"}
 
 
 def test_the_post_mortem_reads_the_evidence_that_the_project_names(tmp_path: Path) -> None:

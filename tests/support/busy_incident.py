@@ -50,7 +50,7 @@ def write_busy_incident(folder: Path, repeats: int = 1) -> Path:
     statement = {
         "period": ["2026-12-14 22:00", "2026-12-15 02:59"],
         "timezone": "Europe/Berlin",
-        "requests": {"ethereum": {"total": "rpc_requests", "failed": "rpc_errors"}},
+        "requests": {"ethereum": {"total": "rpc_requests", "failed": "rpc_errors", "kind": "rate"}},
         "cause": CAUSE + 4 * more,
         **{key: f"Our {key}.{4 * more}" for key in ("trigger", "resolution", "impact")},
         "lessons": [f"Lesson {number}.{more}" for number in range(2 * repeats)],

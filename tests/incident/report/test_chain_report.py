@@ -84,10 +84,10 @@ def test_report_has_the_outage_its_repair_and_a_prevention(tmp_path):
     timeline = build_report(facts).timeline
     assert [entry.label for entry in timeline.entries if entry in timeline.chosen] == [
         "Cause",
-        "Impact",
+        "Replica",
         "Later change",
         "Catch-up",
-        "Recovery",
+        "Replica",
     ]
     assert any(action.kind == "prevent" and "MeshlabDiskFilling" in action.text for action in facts.actions)
     peaks_min = [max(axes.lines[0].get_ydata()) for axes in plot_lags(facts.replicas).axes]

@@ -59,7 +59,5 @@ def test_replay_is_compared_with_client_failures(tmp_path: Path, fault: str, rep
     incident = meshlab.load_incident(write_api_outage(tmp_path / "logs"), meshlab.reference()).with_cause(
         fault
     )
-    first_page = incident.report(tmp_path / "report.md").read_text().partition("## Actions")[0]
     assert incident._simulation.to_dict()["reproduces_symptoms"] is reproduces
-    assert ("does not match" not in first_page) is reproduces
-    assert ("does not reproduce" not in incident.widget("replay").note) is reproduces
+    assert ("does not match" not in incident.widget("replay").note) is reproduces

@@ -24,14 +24,12 @@ from meshlab.incident.report.blocks import COUNTERFACTUALS, REPLAY, make_anchor
 from meshlab.incident.report.episode.facts import list_actions
 from meshlab.incident.report.episode.replay import simulate_cause
 from meshlab.incident.report.html import html
-from meshlab.incident.report.markdown import markdown
-from meshlab.incident.report.savings import select_worthwhile
 from meshlab.incident.report.timeline import build_timeline
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.spec import reference
 from meshlab.simulate.scenario.file import load_scenario
-from support.log_reports import build_log_report, get_blocks
+from support.log_reports import build_log_report, get_blocks, render_markdown
 
 LogAnalyser = Callable[..., PipelineResult]
 
@@ -210,20 +208,6 @@ def test_initial_leader_is_logged_or_worst_case() -> None:
     )
 
 
-def test_leader_placement_is_not_proposed_as_action(analyse_log: LogAnalyser, cluster: Topology) -> None:
-    log = make_etcd_line("02:00:00", "starting member", **{"local-member-id": "1ad0c5b7a2d4c311"})
-    log += make_etcd_line("02:00:05", "1ad0c5b7a2d4c311 became leader at term 2")
-    result = analyse_log(log + make_etcd_line("03:00:40", "slow fdatasync", took="40s"), cluster)
-    simulation = simulate_cause(result.incident, result.summary)
-    assert simulation.to_dict()["leaders_assumed"] == ["vault"]
-    (luck,) = (
-        counterfactual
-        for counterfactual in simulation.tried
-        if counterfactual.chance and counterfactual.service == "etcd"
-    )
-    assert luck.was > luck.would == 0 and luck.change not in select_worthwhile(simulation.tried)
-
-
 def test_simulated_outage_starts_at_power_off() -> None:
     termination = make_finding("terminated-by-person", "master-1", 100, 160, None)
     outage = make_finding("instance", "master-1", 160, 460)
@@ -280,8 +264,8 @@ def test_report_with_spec_includes_simulations(analyse_log, cluster) -> None:
     (prevention,) = (action for action in page.actions if action.kind == "prevent")
     assert "80 %" in prevention.text and "saves 20 min" in prevention.why
     assert prevention.evidence == (COUNTERFACTUALS,)
-    assert page.facts.replay_check.reproduces is True
-    assert f'<a id="{make_anchor(REPLAY)}">' in markdown(page)
+    assert page.facts.comparison.check.reproduces is True
+    assert f'<a id="{make_anchor(REPLAY)}">' in render_markdown(page)
     rendered = html(page, {})
     assert set(re.findall(r'href="#([^"]+)"', rendered)) <= set(re.findall(r'id="([^"]+)"', rendered))
     assert set(page.list_citations()) <= page.quotes.keys()

@@ -16,12 +16,11 @@ from meshlab.incident.record import Incident
 from meshlab.incident.report.document import Report
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import MAX_LINES, lines
-from meshlab.incident.report.markdown import markdown
 from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewer
 from meshlab.views.plots.lanes import render_swimlanes
 from support import needs
 from support.clock import WAIT_TIMEOUT_S
-from support.log_reports import build_log_report, get_blocks
+from support.log_reports import build_log_report, get_blocks, render_markdown
 
 
 @pytest.fixture(scope="module")
@@ -99,7 +98,7 @@ def test_unparsed_line_is_escaped(page: str) -> None:
 
 def test_markdown_links_are_relative_to_report(report: Report, folder: Path, tmp_path: Path) -> None:
     for directory in (tmp_path, folder, folder.parent):
-        links = re.findall(r"(?<!\\)\]\(([^)#]+)#L\d+\)", markdown(report, at=directory))
+        links = re.findall(r"(?<!\\)\]\(([^)#]+)#L\d+\)", render_markdown(report, directory))
         assert {(directory / link).resolve().name for link in links} == set(FILES)
         assert all((directory / link).is_file() for link in links)
 

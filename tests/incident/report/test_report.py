@@ -24,12 +24,11 @@ from meshlab.incident.report.formatting import (
     format_uncertainty,
 )
 from meshlab.incident.report.logs import fold_bursts
-from meshlab.incident.report.markdown import markdown
 from meshlab.incident.report.savings import list_preventive_actions
 from meshlab.incident.report.timeline import build_timeline
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import Interval, State, Timeline
-from support.log_reports import get_blocks
+from support.log_reports import get_blocks, render_markdown
 from support.report_files import write_report
 
 matplotlib.use("Agg")
@@ -78,6 +77,8 @@ class PageInventory(HTMLParser):
                 self.sources.append(value)
             elif name == "href":
                 self.links.append(value)
+            elif name == "popovertarget":
+                self.links.append(f"#{value}")
             elif name == "id":
                 self.ids.add(value)
             elif name == "alt":
@@ -87,7 +88,7 @@ class PageInventory(HTMLParser):
 @pytest.fixture(scope="module")
 def html(files):
     """The two pages and their appendix."""
-    return files.html.read_text() + files.html.with_name("report-appendix.html").read_text()
+    return files.html.read_text()
 
 
 @pytest.fixture(scope="module")
@@ -135,12 +136,11 @@ def test_timeline_cites_cause_and_symptoms(report):
     assert "master-1" in cause.text
     assert {"Impact", "Recovery"} <= {milestone.label for milestone in milestones}
     assert all(milestone.evidence for milestone in milestones)
-    assert any(block.text.startswith("Near miss: etcd") for block in get_blocks(report, "lessons"))
 
 
 def test_page_is_self_contained(page):
     assert page.sources and all(source.startswith("data:image/png;base64,") for source in page.sources)
-    assert all(link.startswith(("#", "report.html", "report-appendix.html")) for link in page.links)
+    assert all(link.startswith("#") for link in page.links)
     assert page.tags.count("script") == 2 and "link" not in page.tags  # the log data and its viewer
 
 
@@ -170,10 +170,10 @@ def test_citations_are_escaped_in_markdown():
         "s",
         (Section("one", (Statement("said", locations), Table("c", ("a",), (("b",),), (locations,)))),),
     )
-    text = markdown(page, {})
+    text = render_markdown(page)
     assert not re.search(r"(?<!\\)<", text)
     targets = re.findall(r"(?<!\\)\]\(([^)]*)\)", text)
-    assert len(targets) == 8 and all(re.fullmatch(r"[\w./%#-]+", target) for target in targets)
+    assert len(targets) == 10 and all(re.fullmatch(r"[\w./%#-]+", target) for target in targets)
     assert "\x1b" not in text and not re.search(r"^\s*<", text, re.M)
 
 
@@ -183,7 +183,7 @@ def test_markdown_links_are_relative_to_report(files):
 
 
 def test_pages_have_the_cause_and_actions(report):
-    assert "master-1 is down" in get_blocks(report, "cause")[0].text
+    assert "master-1 is down" in get_blocks(report, "cause")[0].line
     assert any(
         "restore power or connectivity to master-1" in row[1] for row in get_blocks(report, "actions")[0].rows
     )
@@ -240,16 +240,6 @@ def test_markdown_rows_match_header_width(text):
 
 def test_uncollected_evidence_is_listed(text):
     assert "Not collected: dmesg of master-1: silent" in text
-
-
-def test_counterfactuals_are_included(report):
-    (other,) = (
-        counterfactual
-        for counterfactual in report.facts.counterfactuals
-        if counterfactual.chance and counterfactual.service == "etcd"
-    )
-    assert other.was > other.would == 0
-    assert "master-1" in other.change and other.change in markdown(report)
 
 
 def test_margin_measures_time_at_each_tolerance(cluster):
@@ -315,7 +305,7 @@ def test_every_table_cites_evidence_or_simulation(report, text):
         assert table.source or (table.evidence and all(table.evidence)), table.caption
     assert set(report.list_citations()) <= report.quotes.keys()
     assert "100 replicates, seed 0" in report.quotes[REPLAY]
-    assert f"](report-appendix.md#{make_anchor(REPLAY)})" in text and f'id="{make_anchor(REPLAY)}"' in text
+    assert f"](#{make_anchor(REPLAY)})" in text and f'id="{make_anchor(REPLAY)}"' in text
 
 
 def test_only_significant_savings_are_proposed():
@@ -323,9 +313,8 @@ def test_only_significant_savings_are_proposed():
         Counterfactual(CHANGES[0][0], "etcd", 60.0, 2.0, (50.0, 58.0, 59.0)),
         Counterfactual(CHANGES[3][0], "vault", 9.0, 7.0, (-4.0, 2.0, 8.0)),
     )
-    proposed = list_preventive_actions(counterfactuals)
-    (proposal,) = [action for action in proposed if action.why.startswith("in this incident")]
-    assert "role: control-plane" in proposal.text and "saves 58 s (50 s to 59 s) of etcd" in proposal.why
+    (proposal,) = list_preventive_actions(counterfactuals)
+    assert "role: control-plane" in proposal.text and "saves 58 s of etcd" in proposal.why
     assert SPEC_CHANGES.keys() == dict(CHANGES).keys()
 
 

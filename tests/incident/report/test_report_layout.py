@@ -79,10 +79,10 @@ def count_pages(tab: Any, file: Path) -> int:
 
 def test_report_has_two_pages_and_cites_its_appendix(tab: Any, report: Path) -> None:
     assert count_pages(tab, report) <= 2
-    citation = tab.locator(".ev a").first
+    citation = tab.locator(".ev button").first
     location = citation.inner_text()
     citation.click()
-    assert tab.locator(":target dt").inner_text() == location
+    assert tab.locator(":popover-open dt").inner_text() == location
 
 
 @pytest.mark.parametrize("texts", ["long", "many", "wide"])
@@ -102,7 +102,8 @@ def test_busy_incident_has_two_pages(tab: Any, tmp_path: Path, texts: str) -> No
 
 @pytest.mark.parametrize("paper", PAPER_WIDTHS_PX)
 def test_printed_appendix_is_complete_and_static(tab: Any, report: Path, paper: str) -> None:
-    tab.goto(report.with_name("report-appendix.html").as_uri())
+    tab.goto(report.as_uri())
+    tab.get_by_label("Print the appendix too").check()
     collapsed = tab.locator("details table").first
     assert not collapsed.is_visible()
     tab.emulate_media(media="print")
@@ -112,6 +113,6 @@ def test_printed_appendix_is_complete_and_static(tab: Any, report: Path, paper: 
     assert tab.evaluate(FIND_SPLIT_WORDS_JS) == []
     assert not re.search(r"Drag over|^show$", tab.locator("main").inner_text(), re.M)
     # A printed link is useful only if its text matches the heading of its target.
-    cited, printed = (set(tab.locator(selector).all_inner_texts()) for selector in (".ev a", "dt"))
+    cited, printed = (set(tab.locator(selector).all_inner_texts()) for selector in (".ev button", "dt"))
     assert cited and cited <= printed
-    assert 2 <= len(re.findall(rb"/Type /Page\b", tab.pdf(format=paper))) <= 14
+    assert 2 <= len(re.findall(rb"/Type /Page\b", tab.pdf(format=paper))) <= 16

@@ -27,8 +27,11 @@ def incident(tmp_path_factory: pytest.TempPathFactory) -> meshlab.Incident:
 
 
 def read_report(incident: meshlab.Incident, folder: Path, suffix: str = "md") -> tuple[str, str]:
-    pages = incident.report(folder / f"night.{suffix}")
-    return pages.read_text(), (folder / f"night-appendix.{suffix}").read_text()
+    text = incident.report(folder / f"night.{suffix}").read_text()
+    if suffix == "md":
+        return text, (folder / "night-appendix.md").read_text()
+    pages, appendix = text.split('class="appendix"')
+    return pages, appendix
 
 
 def get_durations(incident: meshlab.Incident) -> list[str]:
@@ -132,7 +135,7 @@ def test_chat_is_plain_text_and_links_reach_the_appendix(
     pages, appendix = read_report(incident, tmp_path, suffix)
     assert "the dashboard" in pages + appendix
     assert re.findall(r"joined|:fire:|:eyes:|U04ABCDE|amp;gt|\\&gt|(?<!\\)<b>nothing", pages + appendix) == []
-    targets = re.findall(rf"night-appendix\.{suffix}#([\w-]+)", pages)
+    targets = re.findall(r'(?:night-appendix\.md#|popovertarget=")([\w-]+)', pages)
     assert targets and all(f'id="{target}"' in appendix for target in targets)
     assert len(re.findall(r"<img |!\[", pages)) == 1
 

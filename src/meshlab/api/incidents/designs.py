@@ -21,7 +21,6 @@ from meshlab.api.incidents.frames import tabulate_counterfactuals
 from meshlab.api.incidents.inputs import PathArgument
 from meshlab.api.result import SHOWN, Table, as_warnings
 from meshlab.incident.episodes.scope import Summary
-from meshlab.incident.rank.scenario import FindingScenario
 from meshlab.incident.record import Incident
 from meshlab.incident.report.compared_requests import MAX_FAILOVER_S
 from meshlab.incident.report.counterfactuals import (
@@ -31,8 +30,18 @@ from meshlab.incident.report.counterfactuals import (
     evaluate_design,
 )
 from meshlab.incident.report.designs import adapt_faults, find_obstacle
-from meshlab.incident.report.episode.replay import judge_on_incident, prepare_simulator
-from meshlab.incident.report.savings import list_drawbacks, select_worthwhile
+from meshlab.incident.report.episode.replay import (
+    CauseSimulation,
+    NotSimulated,
+    has_stated_cause,
+    judge_on_incident,
+)
+from meshlab.incident.report.savings import (
+    describe_best_change,
+    describe_effects,
+    list_drawbacks,
+    select_worthwhile,
+)
 from meshlab.model import InputError, Topology
 from meshlab.model.spec import load
 from meshlab.model.topology import UnknownComponent
@@ -46,6 +55,7 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 NO_DESIGN_NOTE = "No design is recommended, so .apply(cluster) changes nothing."
+_MISMATCH_TITLE = "Nothing is priced, because the replay does not match the evidence"
 _ANSWERS = {
     "worse": "would have made the outage worse",
     "shorter": "would have shortened the outage, but not prevented it",
@@ -86,9 +96,13 @@ class Counterfactuals(Table):
         return frame.rename(columns={"saved_p50_s": "saved_s", "extra_usd_per_month": "extra USD/month"})
 
     def _fold_rows(self, frame: pd.DataFrame) -> Sequence[str]:
-        """Show the best change, and each of the user's own designs at least once."""
+        """Show the best change, those that save most of a loss, and each of the user's own designs at least once."""
         if "effect" not in frame:
-            best = self.recommended[:1]
+            worthwhile = select_worthwhile(self._results)
+            best = list(worthwhile)[:1]
+            best += [
+                change for change, effects in worthwhile.items() if any(one.saves_most for one in effects)
+            ]
             return [SHOWN if change in best else "other result" for change, _ in frame.index]
         is_first = ~frame.index.get_level_values("change").duplicated()
         is_shown = is_first | ~frame["effect"].isin(["no effect", "no outage"])
@@ -132,47 +146,77 @@ def _to_cluster(topology: Topology) -> Design:
     return topology if isinstance(topology, meshlab.Cluster) else meshlab.load(topology)
 
 
-def compare_designs(
+def price_changes(
     incident: Incident,
     summary: Summary,
-    setup: FindingScenario | None,
+    simulation: CauseSimulation | NotSimulated,
+    designs: Mapping[str, Topology | PathArgument] | None,
+) -> Counterfactuals:
+    """Return the effects of the user's designs, or else of the changes that meshlab tries."""
+    notes = simulation.notes
+    if isinstance(simulation, CauseSimulation):
+        assumptions = [*simulation.comparison.list_request_assumptions(), simulation.independence]
+        notes = [*filter(None, assumptions), *notes]
+    if designs is not None:
+        return _compare_designs(incident, summary, simulation, designs, notes)
+    if simulation.tried is None:
+        title = "No counterfactuals" if isinstance(simulation, NotSimulated) else _MISMATCH_TITLE
+        return Counterfactuals(title, (), notes)
+    title = describe_best_change(simulation.tried) or "No simulated change is recommended"
+    return Counterfactuals(title, simulation.tried, notes)
+
+
+def _compare_designs(
+    incident: Incident,
+    summary: Summary,
+    simulation: CauseSimulation | NotSimulated,
     designs: Mapping[str, Topology | PathArgument],
-    seed: int,
     notes: Sequence[str],
 ) -> Counterfactuals:
     """Replay the faults on each design. One that cannot be simulated gets a row without numbers, and a note."""
     if not isinstance(designs, Mapping) or not designs:
         raise InputError.single("designs", "expected clusters by name", 'pass designs={"five": bigger}')
-    actual, parameters = prepare_simulator(incident, summary)
+    is_refuted = simulation.check.reproduces is False
     results, answers, caveats = [], [], []
     with NotebookProgressBar("Simulating the designs") as bar:
         for position, (name, source) in enumerate(designs.items()):
             bar.update(position, len(designs), name)
             design = source if isinstance(source, Topology) else load(arguments.check_path("designs", source))
-            rows = []
-            adapted = setup and adapt_faults(actual, setup.scenario, design, setup.shared)
-            if adapted and (obstacle := find_obstacle(actual, adapted, design)):
-                caveats.append(
-                    f"{name}: {obstacle}. A design must keep the names of the machines and sites that failed."
-                )
-            elif setup:
-                changed = judge_on_incident(design, incident, summary)
-                rows = evaluate_design(
-                    actual, setup.scenario, name, changed, parameters, seed=seed, shared=setup.shared
-                )
-                rows = [replace(row, apply=partial(_get_design, design)) for row in rows]
-                if missing := sorted(set(incident.topology.service_names) - set(design.service_names)):
-                    caveats.append(
-                        f"{name} lacks these services, which were not compared: {', '.join(missing)}."
-                    )
+            rows: list[Counterfactual] = []
+            if isinstance(simulation, CauseSimulation) and not is_refuted:
+                rows, caveat = _replay_design(name, design, incident, summary, simulation)
+                caveats += [caveat] if caveat else []
             if not rows:
                 rows = [Counterfactual(name, service="", was=math.nan, would=math.nan, saved=(math.nan,) * 3)]
             answers.append(f"{name!r} {_answer(rows)}")
             results += rows
-    table = Counterfactuals(f"The design {'; '.join(answers)}.", results, [*as_warnings(caveats), *notes])
+    title = _MISMATCH_TITLE if is_refuted else f"The design {'; '.join(answers)}."
+    table = Counterfactuals(title, results, [*as_warnings(caveats), *notes])
     effects = {(str(result.change), result.service): _classify(result) for result in results}
     table._frame.insert(0, "effect", [effects[key] for key in table._frame.index])
     return table
+
+
+def _replay_design(
+    name: str, design: Topology, incident: Incident, summary: Summary, simulation: CauseSimulation
+) -> tuple[list[Counterfactual], str]:
+    """Return the effects of a design, and what could not be compared."""
+    actual, scenario, shared = simulation.topology, simulation.setup.scenario, simulation.setup.shared
+    if obstacle := find_obstacle(actual, adapt_faults(actual, scenario, design, shared), design):
+        return [], f"{name}: {obstacle}. A design must keep the names of the machines and sites that failed."
+    changed = judge_on_incident(design, incident, summary)
+    effects = evaluate_design(
+        actual,
+        scenario,
+        name,
+        changed,
+        simulation.conditions,
+        shared=shared,
+        has_cause=has_stated_cause(summary),
+    )
+    missing = ", ".join(sorted(set(actual.service_names) - set(design.service_names)))
+    caveat = f"{name} lacks these services, which were not compared: {missing}." if missing else ""
+    return [replace(effect, apply=partial(_get_design, design)) for effect in effects], caveat
 
 
 def _get_design(design: Topology, _: Topology) -> Topology:
@@ -208,9 +252,6 @@ def _answer(results: Sequence[Counterfactual]) -> str:
     if {"prevented", "no effect"} <= effects:  # prevented for only some of the services
         effects.add("shorter")
     answer = next(answer for effect, answer in _ANSWERS.items() if effect in effects)
-    changes = [
-        f"{'saves' if result.gain_s > 0 else 'adds'} {result.describe_loss(abs(result.gain_s))}"
-        for result in results
-        if _classify(result) in ("shorter", "fewer failures", "prevented", "worse")
-    ]
-    return f"{answer} ({'; '.join(changes)})" if changes else answer
+    differing = ("shorter", "fewer failures", "prevented", "worse")
+    changes = describe_effects([result for result in results if _classify(result) in differing])
+    return f"{answer} ({changes})" if changes else answer

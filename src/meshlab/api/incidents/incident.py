@@ -344,13 +344,14 @@ class Incident(AnalysedIncident):
     def counterfactuals(
         self, designs: Mapping[str, Topology | PathArgument] | None = None
     ) -> Counterfactuals:
-        """Return the failed requests and the downtime that other designs or earlier alerts would have saved.
+        """Return the failed requests and the downtime that other designs or an alert would have saved.
 
         The index is ``change`` and ``service``. A chain has the medians ``failed_requests_without``,
-        ``failed_requests_with`` and ``failed_requests_saved``, which need a rate in the spec; ``traffic_saved_s`` is
+        ``failed_requests_with`` and ``failed_requests_saved``, which need a known rate; ``traffic_saved_s`` is
         the saving in seconds of its traffic. ``without_s`` and ``with_s`` are median downtimes, and ``saved_p05_s``,
         ``saved_p50_s`` and ``saved_p95_s`` quantiles of their difference. ``usd_per_month`` is the cost of the changed
         design, and ``extra_usd_per_month`` its difference from today's. The result's ``apply`` makes a change.
+        A replay that does not match prices nothing.
 
         Parameters
         ----------
@@ -358,32 +359,9 @@ class Incident(AnalysedIncident):
             Your own clusters or spec files, by name, in place of the changes that meshlab tries. Each has a row, even
             if it changes nothing, and the column ``effect``. It must keep the machines and sites that failed.
         """
-        from meshlab.api.incidents.designs import Counterfactuals, compare_designs
-        from meshlab.incident.report.episode.replay import CauseSimulation
-        from meshlab.incident.report.savings import describe_best_change
+        from meshlab.api.incidents.designs import price_changes
 
-        replayed = self._simulation if isinstance(self._simulation, CauseSimulation) else None
-        notes = self._simulation.notes
-        if replayed:
-            notes = [
-                *replayed.comparison.list_request_assumptions(),
-                *filter(None, [replayed.independence]),
-                *notes,
-            ]
-        if designs is not None:
-            return compare_designs(
-                self._stored_incident,
-                self._summary,
-                replayed.setup if replayed else None,
-                designs,
-                seed=self._seed,
-                notes=notes,
-            )
-        results = self._simulation.tried
-        title = "No counterfactuals" if results is None else "No simulated change would have helped"
-        if any(result.requests and result.requests.is_failover for result in results or ()):
-            title = "No change is recommended: requests failed only while a chain failed over"
-        return Counterfactuals(describe_best_change(results or ()) or title, results or (), notes)
+        return price_changes(self._stored_incident, self._summary, self._simulation, designs)
 
     def actions(self) -> Table:
         """Return the actions to take and to avoid, most urgent first: ``kind``, ``action``, ``reason``,
@@ -462,12 +440,13 @@ class Incident(AnalysedIncident):
     ) -> Path:
         """Write the two pages of the post-mortem and return their path, which a notebook shows with the pages.
 
-        Everything else goes to an appendix beside them: ``report-appendix.html`` for ``report.html``.
+        An appendix has everything else. In HTML it follows the pages, and is printed only on request.
 
         Parameters
         ----------
         path
-            Ends in ``.html`` (self-contained) or ``.md`` (with its figure as a PNG file). Missing folders are created.
+            Ends in ``.html`` (one self-contained file) or ``.md`` (with its figure and appendix in files beside it).
+            Missing folders are created.
         designs
             Designs of your own to replay and price as well; see `counterfactuals`.
         overwrite
@@ -486,7 +465,7 @@ class Incident(AnalysedIncident):
             files: Mapping[Path, str | bytes]
             if file.suffix.lower() == ".html":
                 pictures = report_figures.render_report_figures(report)
-                files = report_figures.render_html_files(report, file, pictures)
+                files = {file: report_figures.render_report_page(report, pictures)}
             else:
                 pictures = report_figures.render_overview(report)
                 is_temporary = self._folder.is_relative_to(self._temporary_dir)

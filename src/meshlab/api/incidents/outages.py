@@ -14,7 +14,9 @@ from meshlab.api.result import SHOWN, Table, as_warnings, format_name_list
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.impact.assessment import IncidentImpact
 from meshlab.incident.impact.service import Impact
+from meshlab.incident.impact.spans import Source
 from meshlab.incident.report.formatting import BUDGET
+from meshlab.incident.report.headline import describe_impact
 from meshlab.incident.store.events import format_rfc3339
 
 if TYPE_CHECKING:
@@ -29,8 +31,9 @@ _IMPACT_COLUMNS = {
     "sources": TEXT_DTYPE,
     "disagreement_s": FLOAT_DTYPE,
     "evidence": TEXT_DTYPE,
-    "failed_fraction": FLOAT_DTYPE,
+    **dict.fromkeys(("failed_fraction", "lost_requests", "stale_requests"), FLOAT_DTYPE),
 }
+_MEASURING = frozenset({Source.REQUESTS, Source.PROBES})
 _QUIET_VERDICTS = {
     "served": "unaffected service",
     "followed": "synced chain",
@@ -59,21 +62,13 @@ class Outages(Table):
         return [_QUIET_VERDICTS.get(verdict, SHOWN) for verdict in self._frame.loc[frame.index, "verdict"]]
 
 
-def _build_outages(frame: pd.DataFrame, topology: Topology, notes: Iterable[str]) -> Outages:
-    shown = sort_chains_first(frame, topology)
-    return Outages(_describe_verdicts(shown), frame, notes, order=list(shown.index))
-
-
-def _describe_verdicts(frame: pd.DataFrame) -> str:
-    """Name the services that were down or degraded. Unknown ones are not claimed to have served."""
-    sentences = []
-    for verdict in ("down", "degraded"):
-        if names := list(frame.index[frame["verdict"] == verdict]):
-            sentences.append(f"{verdict.capitalize()}: {format_name_list(names)}")
-    if not (frame["verdict"] == "down").any():
-        is_known = (frame["verdict"] != "unknown").any()
-        sentences.insert(0, "The evidence shows no outage" if is_known else "The impact is unknown")
-    return ". ".join(sentences)
+def _make_title(impacts: Sequence[Impact]) -> str:
+    """Say what users saw. Services whose state is unknown are not claimed to have served."""
+    if outcome := describe_impact(impacts):
+        return outcome
+    if degraded := [impact.service for impact in impacts if impact.verdict == "degraded"]:
+        return f"The evidence shows no outage. Degraded: {format_name_list(degraded)}"
+    return "The evidence shows no outage" if any(one.is_known for one in impacts) else "The impact is unknown"
 
 
 def tabulate_outages(
@@ -85,13 +80,14 @@ def tabulate_outages(
 ) -> Table:
     """Return the downtime that the evidence shows, and the prediction if there is one.
 
-    ``ongoing`` is missing for a service without outages or client failures, and False if the episode `is_resolved`.
+    ``ongoing`` is missing for a service without outages or client failures. Unless requests or probes measured it,
+    it is False if the episode `is_resolved`.
     """
     rows = []
     for service in impact.services:
         is_ongoing = None
         if service.failures or service.client_failures:
-            is_ongoing = service.is_ongoing and not is_resolved
+            is_ongoing = service.is_ongoing and not (is_resolved and _MEASURING.isdisjoint(service.sources))
         observed_s = None
         if service.at_least_s is not None:
             observed_s = max(service.at_least_s, service.downtime_s or 0.0)
@@ -108,8 +104,10 @@ def tabulate_outages(
         logged=TEXT_DTYPE,
         observed_s=FLOAT_DTYPE,
         **_IMPACT_COLUMNS,
-    )
-    return _build_outages(frame.set_index("service"), topology, [*_iter_notes(impact), *notes])
+    ).set_index("service")
+    order = list(sort_chains_first(frame, topology).index)
+    title = _make_title([impact[name] for name in order])
+    return Outages(title, frame, [*_iter_notes(impact), *notes], order=order)
 
 
 def _get_impact_cells(impact: Impact) -> tuple[Any, ...]:
@@ -122,6 +120,8 @@ def _get_impact_cells(impact: Impact) -> tuple[Any, ...]:
         sum(disagreement.duration_s for disagreement in impact.disagreements),
         ", ".join(impact.proof) or None,
         impact.failed_fraction,
+        impact.lost_requests if impact.requests else None,
+        impact.stale_requests,
     )
 
 

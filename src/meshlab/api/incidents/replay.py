@@ -17,6 +17,7 @@ from meshlab.incident.edits.statement import parse_clock_time
 from meshlab.incident.impact.service import Impact
 from meshlab.incident.report.comparison import LABELS
 from meshlab.incident.report.episode.replay import NO_USERS_NOTE, CauseSimulation
+from meshlab.incident.report.runs import count_unserved
 from meshlab.model import InputError, Topology
 from meshlab.model.topology import UnknownComponent
 
@@ -41,16 +42,17 @@ class IncidentReplay(Result):
 
     @property
     def _answer(self) -> str:
-        return f"{self._comparison.verdict} Simulated: {self._simulation.faults}"
+        return f"{self._simulation.check.verdict} Simulated: {self._simulation.faults}"
 
     @property
     def notes(self) -> Sequence[str]:
         """What the replay explains, where it differs, and what it assumes."""
-        notes = [statement.text for statement in self._simulation.check.details]
+        notes = list(self._simulation.check.details)
         if not self.matches:
             notes = [*as_warnings(notes)]
         if self._simulation.lacks_users:
             notes += as_warnings([NO_USERS_NOTE])
+        notes += filter(None, [self._simulation.traffic])
         notes += self._comparison.list_request_assumptions()
         notes += [repair.describe() for repair in self._simulation.repairs]
         return [*notes, self._simulation.leaders]
@@ -59,8 +61,8 @@ class IncidentReplay(Result):
         """Return the downtime and the failed requests of each ``service``, and whether the replay ``matches``.
 
         The downtime is ``observed_s``, ``predicted_p05_s``, ``predicted_p50_s`` and ``predicted_p95_s``. The requests
-        are ``observed_failed_requests`` and, as in `Cluster.simulate`, ``failed_requests_p50``. What the evidence
-        does not show is missing.
+        are ``observed_failed_requests`` and ``failed_requests_p50``, which is at the measured traffic if there is
+        any. What the evidence does not show is missing.
         """
         impacts = {impact.service: impact for impact in self._comparison.impact.services}
         requests = self._comparison.requests
@@ -68,7 +70,7 @@ class IncidentReplay(Result):
         for name, outlook in self._simulation.prediction.services.items():
             impact = impacts.get(name, Impact(name))
             downtimes = impact.downtime_s, outlook.p05, outlook.p50, outlook.p95
-            observed = impact.failed_requests if impact.requests else None
+            observed = count_unserved(impact) if impact.requests else None
             predicted = requests[name].course.median_failed_requests if name in requests else None
             rows.append((name, *downtimes, self._comparison.matches(name), observed, predicted))
         durations = dict.fromkeys(
@@ -123,7 +125,7 @@ class IncidentReplay(Result):
         if view == "requests" or (view is None and has_failed_requests(comparison.impact, comparison)):
             figure = plot_failed_requests(comparison.impact, comparison, ax)
             if ax is None:
-                figure.axes[0].set_title(comparison.verdict, loc="left", fontsize=10.5)
+                figure.axes[0].set_title(comparison.check.verdict, loc="left", fontsize=10.5)
         else:
             figure = plot_replay_lanes(self._topology, comparison.observed, comparison.predicted, ax)
         return finish_plot(figure, ax, self.title)

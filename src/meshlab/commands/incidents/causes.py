@@ -173,7 +173,7 @@ def _add_designs(
     seed: int,
 ) -> CauseSimulation | NotSimulated:
     """Return a replay with the counterfactuals of the user's designs."""
-    from meshlab.api.incidents.designs import NO_DESIGN_NOTE, compare_designs
+    from meshlab.api.incidents.designs import NO_DESIGN_NOTE, price_changes
     from meshlab.incident.report.episode.replay import NotSimulated
 
     if not designs:
@@ -182,8 +182,8 @@ def _add_designs(
         print_notice(f"--design is ignored: {simulation.why}; state the faults with `meshlab incident edit`")
         return simulation
     named = {path.stem: load_topology(path) for path in designs}
-    compared = compare_designs(incident, summary, simulation.setup, named, seed=seed, notes=())
-    for note in (note for note in compared.notes if note != NO_DESIGN_NOTE):
+    compared = price_changes(incident, summary, simulation, named)
+    for note in (note for note in compared.notes if note not in (NO_DESIGN_NOTE, *simulation.notes)):
         print_notice(note)
     return simulation.with_counterfactuals(compared._list_simulated())
 

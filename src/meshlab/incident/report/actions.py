@@ -8,9 +8,7 @@ from typing import Any, Literal
 
 OPERATOR = "operator"
 """The ``author`` of advice that the operator wrote."""
-Kind = Literal[
-    "now", "if it recurs", "never", "wake", "prevent", "detect", "tell apart", "model", "follow-up"
-]
+Kind = Literal["now", "if it recurs", "never", "prevent", "detect", "tell apart", "follow-up"]
 """``follow-up`` marks an action that the operator wrote."""
 
 

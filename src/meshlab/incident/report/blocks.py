@@ -7,14 +7,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote
 
 from meshlab.base.reporting.blocks import (
     Block,
     Code,
     Definitions,
     Fact,
-    Link,
     Section,
     Sentence,
     Statement,
@@ -37,8 +35,7 @@ _SHARED_ACCOUNTS = ("", "somebody", "root", "admin", "token", "Omni itself")
 class Page:
     """A page as data. `quotes` has the text of each cited line, and `evidence` is the folder of the cited files.
 
-    The first `main_count` sections are the two pages, and any others are the appendix. If the two parts are separate
-    files, `companion` links to the other one.
+    The first `main_count` sections are the two pages, and any others are the appendix.
     """
 
     title: str
@@ -47,34 +44,6 @@ class Page:
     quotes: dict[str, str] = field(default_factory=dict, kw_only=True)
     evidence: Path | None = field(default=None, kw_only=True)
     main_count: int = field(default=0, kw_only=True)
-    companion: Link | None = field(default=None, kw_only=True)
-
-    @property
-    def quotes_url(self) -> str:
-        """The file that has the `quotes`; empty if it is this page."""
-        return self.companion.url if self.companion and self.main_count else ""
-
-    def list_subtitles(self) -> tuple[Text, ...]:
-        if self.companion is None:
-            return (self.subtitle,)
-        return ((f"{self.subtitle} · " if self.subtitle else "", self.companion),)
-
-    def split(self, name: str, appendix_name: str) -> tuple[Page, Page]:
-        """Return the two pages and the appendix, linked for files with these names in one folder."""
-        main = replace(
-            self,
-            sections=self.sections[: self.main_count],
-            companion=Link("Appendix", quote(appendix_name)),
-        )
-        appendix = replace(
-            self,
-            title=f"Appendix: {self.title}",
-            subtitle="",
-            sections=self.sections[self.main_count :],
-            main_count=0,
-            companion=Link("Back to the post-mortem", quote(name)),
-        )
-        return main, appendix
 
     def list_citations(self) -> Iterator[str]:
         """Yield each ``file:line`` and simulation that the page cites."""

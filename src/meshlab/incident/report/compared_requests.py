@@ -1,14 +1,13 @@
 """Compare the failed requests of a replay with the measured ones.
 
-Both sides are reduced to "failed seconds": the failed share of the requests, summed over time. So a match does not
-depend on whether the day's traffic was the spec's peak. The sums must stay close throughout, which tests the size
-and the time of the failures at once. Times without a measurement count on neither side.
+Both sides are reduced to "failed seconds": the failed share of the requests, summed over time. The sums must stay
+close throughout, which tests the size and the time of the failures at once. Times without a measurement count on
+neither side.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -16,8 +15,9 @@ import numpy as np
 
 from meshlab.base.units import humanize_duration
 from meshlab.incident.impact.requests import MeasuredRequests
-from meshlab.incident.impact.service import format_requests
+from meshlab.incident.impact.service import Impact, format_requests
 from meshlab.incident.impact.spans import Source
+from meshlab.incident.report.runs import count_unserved
 from meshlab.model.states import DEGRADED_SHARE
 from meshlab.simulate.requests.course import RequestCourse, RequestRow
 
@@ -34,8 +34,12 @@ class ComparedRequests:
     """The requests to one chain in the replay and in the evidence. `zero` is the replay's start in Unix seconds."""
 
     course: RequestCourse
-    measured: MeasuredRequests | None
+    impact: Impact
     zero: float
+
+    @property
+    def measured(self) -> MeasuredRequests | None:
+        return self.impact.requests
 
     @cached_property
     def rows(self) -> list[RequestRow]:
@@ -52,9 +56,12 @@ class ComparedRequests:
 
     @cached_property
     def observed_s(self) -> np.ndarray:
-        """The failed seconds of each measured step, without the errors that are normal."""
+        """The failed seconds of each measured step, without the errors that are normal. A stale answer failed."""
         assert self.measured is not None
         shares = np.nan_to_num(self.measured.shares)
+        for span in (span for span in self.impact.spans if span.is_stale):
+            is_inside = (span.start <= self.measured.edges[:-1]) & (self.measured.edges[:-1] < span.end)
+            shares[is_inside & np.isfinite(self.measured.shares)] = 1.0
         return np.asarray(
             np.where(shares >= self.measured.min_failed_share, shares, 0.0) * self.measured.seconds
         )
@@ -88,55 +95,19 @@ class ComparedRequests:
     def matches(self) -> bool:
         return bool(np.abs(np.cumsum(self.observed_s - self.predicted_s)).max() <= self.tolerance_s)
 
-    @property
-    def surplus_s(self) -> float:
-        """By how many failed seconds the replay exceeds the evidence."""
-        return float(self.predicted_s.sum() - self.observed_s.sum())
-
     def describe(self) -> str:
         """Return the failed requests on both sides."""
         assert self.measured is not None
-        name, is_counted = self.course.chain.name, bool(np.isfinite(self.measured.total).any())
-        if is_counted and self.course.chain.rate and self.measured.failed_requests is not None:
-            observed = f"{format_requests(self.measured.failed_requests)} requests to {name} failed"
+        observed_s, predicted_s = float(self.observed_s.sum()), float(self.predicted_s.sum())
+        count = count_unserved(self.impact)
+        if self.course.chain.rate and count is not None:
+            observed = f"{format_requests(count)} requests"
             predicted = self.course.describe_failed()
         else:
-            observed = f"{name} failed {humanize_duration(round(self.observed_s.sum()))} of traffic"
-            predicted = humanize_duration(round(self.predicted_s.sum()))
-        is_shifted = not self.matches and abs(self.surplus_s) <= self.tolerance_s
-        return f"{observed} ({predicted} in the replay{', at another time' * is_shifted})"
-
-    def describe_missing_load(self) -> str:
-        """Return how a stated rise of the load contradicts the counters; empty if it does not.
-
-        The rise may be relative to the spec's peak or to the day's traffic. Retries can only add to what is counted.
-        """
-        measured, rate = self.measured, self.course.chain.rate
-        if measured is None or measured.is_estimated or not rate:
-            return ""
-        starts = [self.zero + row.time_s for row in self.rows]
-        rows = np.searchsorted(starts, measured.edges[:-1] + measured.seconds / 2, "right") - 1
-        factors = np.array([row.offered_per_s for row in self.rows])[rows.clip(min=0)] / rate
-        counted = measured.total / measured.seconds
-        is_raised, is_usual = np.isfinite(counted) & (factors > 1), np.isfinite(counted) & (factors == 1)
-        if not (is_raised.any() and is_usual.any()):
-            return ""
-        observed = float(np.median(counted[is_raised]))
-        expected = float(np.median(factors[is_raised])) * min(rate, float(np.median(counted[is_usual])))
-        if observed >= (1 - TOLERANCE_SHARE) * expected:
-            return ""
-        return f"{expected:,.0f} requests/s to {self.course.chain.name}, where {observed:,.0f} were counted"
-
-    def iter_notes(self) -> Iterator[str]:
-        """Yield what an overload assumes, and why numbers of requests can differ although their shares agree."""
-        measured, chain = self.measured, self.course.chain
-        if self.course.has_backlog():
-            yield from chain.describe_assumed_overload()
-        if measured is None or measured.is_estimated or not np.isfinite(measured.total).any():
-            return
-        usual = float(np.nanmedian(measured.total / measured.seconds))
-        offered = [row.offered_per_s for row in self.rows]
-        if not chain.rate:
-            yield f"{chain.name} got about {usual:,.0f} requests/s; the spec states no requests-per-second."
-        elif not (1 - TOLERANCE_SHARE) * min(offered) <= usual <= (1 + TOLERANCE_SHARE) * max(offered):
-            yield f"{chain.name} got about {usual:,.0f} requests/s; the replay uses the spec's {chain.rate:,.0f}."
+            observed = f"{humanize_duration(round(observed_s))} of its traffic"
+            predicted = humanize_duration(round(predicted_s))
+        is_shifted = not self.matches and abs(predicted_s - observed_s) <= self.tolerance_s
+        when = " at another time" if is_shifted else ""
+        return (
+            f"{self.course.chain.name} failed {observed} in the evidence, and {predicted}{when} in the replay"
+        )

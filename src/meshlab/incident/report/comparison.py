@@ -10,7 +10,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple
 
-from meshlab.base.reporting.blocks import Statement
 from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import group_by, group_overlapping
 from meshlab.incident.detect.chains.outages import FAULT_BY_STATE
@@ -22,15 +21,14 @@ from meshlab.incident.impact.logs import TIME_RESOLUTION_S
 from meshlab.incident.impact.service import Impact, format_lower_bound
 from meshlab.incident.impact.spans import Source, Span
 from meshlab.incident.rank.stated import locate_pods
-from meshlab.incident.report.blocks import REPLAY
 from meshlab.incident.report.compared_requests import MAX_FAILOVER_S, ComparedRequests
 from meshlab.incident.report.formatting import format_range
 from meshlab.incident.report.from_logs.summary import Summary
-from meshlab.incident.report.replay_check import ReplayCheck
+from meshlab.incident.report.runs import Run
 from meshlab.model import Interval, State, Timeline, Topology
 from meshlab.model.chains.states import MIN_LIMIT_S, ReplicaState
 from meshlab.model.platform.chain_names import get_pod_name, name_replicas
-from meshlab.simulate.requests.course import apply_requests, follow_requests
+from meshlab.simulate.requests.course import apply_requests
 from meshlab.simulate.requests.model import describe_unknown_requests
 from meshlab.simulate.run.prediction import Prediction
 
@@ -58,6 +56,20 @@ class Symptom(NamedTuple):
     evidence: tuple[str, ...] = ()
 
 
+class ReplayCheck(NamedTuple):
+    """Whether a replay reproduces what was observed; None if nothing was simulated or nothing could be compared.
+
+    `details` are the differences, and what the replay explains.
+    """
+
+    reproduces: bool | None
+    verdict: str
+    details: tuple[str, ...] = ()
+
+    def describe(self) -> str:
+        return " ".join((self.verdict, *self.details))
+
+
 @dataclass(frozen=True)
 class Comparison:
     """A replay beside the evidence. Both timelines have the axis of the scenario, and `observed` has its epoch."""
@@ -81,9 +93,12 @@ class Comparison:
     def list_request_assumptions(self) -> list[str]:
         """Return what the predicted requests assume or lack, for the chains that fail some on either side."""
         failing = [one for one in self.requests.values() if one.has_failures]
-        notes = describe_unknown_requests([one.course.chain for one in failing])
+        chains = [one.course.chain for one in failing]
+        notes = describe_unknown_requests(
+            [chain for chain in chains if not (chain.rate and chain.load.replica_limit)]
+        )
         if self.has_packet_loss:
-            callers = (one.course.chain.callers for one in failing)
+            callers = (chain.callers for chain in chains)
             timeouts = (
                 humanize_duration(one.timeout_s) for one in callers if "request-timeout" in one.assumed
             )
@@ -92,24 +107,12 @@ class Comparison:
                 " state that of your callers or probes."
                 for timeout in timeouts
             ]
-        return list(dict.fromkeys([*notes, *(note for one in failing for note in one.iter_notes())]))
+        for course in (one.course for one in failing if one.course.has_backlog()):
+            notes += course.chain.describe_assumed_overload()
+        return list(dict.fromkeys(notes))
 
     def _list_unmeasured(self) -> list[str]:
         return [name for name in self.list_failing_while_up() if not self.requests[name].is_comparable]
-
-    @property
-    def verdict(self) -> str:
-        """A sentence that says whether the simulated faults match, and what they were compared with."""
-        reproduces = self.check.reproduces
-        if reproduces is None:
-            return "The evidence shows no symptom to check the replay against."
-        measured = {name for name, compared in self.requests.items() if compared.is_comparable}
-        compared = {symptom.component for symptom in self.symptoms}
-        kinds = {"failed requests": compared & measured, "states": compared - measured}
-        subjects = [kind for kind, names in kinds.items() if names]
-        outcome = "matches" if reproduces else "does not match"
-        unchecked = "; no series shows the failed requests" if self.requests and not measured else ""
-        return f"The replay of the faults {outcome} the observed {join_names(subjects)}{unchecked}."
 
     def matches(self, service: str) -> bool | None:
         """Return whether the replay agrees with the evidence about a service; None if there is none."""
@@ -118,11 +121,8 @@ class Comparison:
         is_known = is_known and service not in self._list_unmeasured()
         return verdicts <= {"explained"} if verdicts or is_known else None
 
-    def list_texts(self, verdict: Verdict) -> list[str]:
-        return [symptom.text for symptom in self.symptoms if symptom.verdict == verdict]
-
-    def list_unverified(self) -> list[Statement]:
-        """Return a statement on the predicted outages that the evidence cannot check, if there are any."""
+    def list_unverified(self) -> list[str]:
+        """Return a sentence on the predicted outages that the evidence cannot check, if there are any."""
         unverified = [
             f"{name} unavailable for {format_range(round(outlook.p05), round(outlook.p95))}"
             for name, outlook in self.prediction.services.items()
@@ -133,40 +133,49 @@ class Comparison:
             for name in self._list_unmeasured()
         ]
         text = f"Predicted, and neither shown nor ruled out by the evidence: {join_names(unverified)}."
-        return [Statement(text, (REPLAY,))] if unverified else []
+        return [text] if unverified else []
 
     @property
     def check(self) -> ReplayCheck:
         """The verdict, with the first few symptoms of each kind."""
-        statements = []
+        details = []
         for verdict in ("unexplained", "not observed", "explained"):
             if matching := [symptom for symptom in self.symptoms if symptom.verdict == verdict]:
                 texts = "; ".join(symptom.text for symptom in matching[:MAX_DIFFERENCES])
                 rest = f"; and {len(matching) - MAX_DIFFERENCES} more" * (len(matching) > MAX_DIFFERENCES)
-                evidence = (*matching[0].evidence[:1], REPLAY)
-                statements.append(Statement(f"{LABELS[matching[0].verdict]}: {texts}{rest}.", evidence))
-        statements += self.list_unverified()
+                details.append(f"{LABELS[matching[0].verdict]}: {texts}{rest}.")
+        details += self.list_unverified()
         if not self.symptoms:
-            text = "The evidence shows no symptom to compare the replay with."
-            return ReplayCheck(None, (*statements, Statement(text, (REPLAY,))))
-        return ReplayCheck(
-            all(symptom.verdict == "explained" for symptom in self.symptoms), tuple(statements)
-        )
+            return ReplayCheck(
+                None, "The evidence shows no symptom to check the replay against.", tuple(details)
+            )
+        reproduces = all(symptom.verdict == "explained" for symptom in self.symptoms)
+        return ReplayCheck(reproduces, self._describe_verdict(reproduces), tuple(details))
+
+    def _describe_verdict(self, reproduces: bool) -> str:
+        measured = {name for name, compared in self.requests.items() if compared.is_comparable}
+        compared = {symptom.component for symptom in self.symptoms}
+        kinds = {"failed requests": compared & measured, "states": compared - measured}
+        subjects = join_names(kind for kind, names in kinds.items() if names)
+        if not reproduces:
+            return f"The replay does not match the observed {subjects}, so the faults or the model are incomplete."
+        unchecked = "; no series shows the failed requests" if self.requests and not measured else ""
+        return f"The replay of the faults matches the observed {subjects}{unchecked}."
 
 
 def compare(
-    topology: Topology,
+    replay: Run,
     summary: Summary,
     impact: IncidentImpact,
-    prediction: Prediction,
     zero: float,
     probed: Sequence[Timeline] = (),
 ) -> Comparison:
-    """Compare an impact with a prediction whose scenario starts at `zero`, in Unix seconds.
+    """Compare an impact with a replay whose scenario starts at `zero`, in Unix seconds.
 
     `probed` has what the observer of a recording would see in some replicates. It probes workloads through the
     Kubernetes API, so it can lose one whose own clients are served.
     """
+    topology, prediction = replay.design, replay.prediction
     runs = [_add_replicas(run, topology) for run in prediction.timelines]
     horizon = runs[0].horizon
     observed = impact.timeline.shifted((impact.timeline.epoch or 0.0) - zero)
@@ -185,10 +194,10 @@ def compare(
         {"mesh", *(workload.group or workload.name for workload in topology.workloads)} if probed else ()
     )
     symptoms: list[Symptom] = []
-    measured = {service.service: service.requests for service in services}
+    measured = {service.service: service for service in services}
     requests = {
-        name: ComparedRequests(course, measured.get(name), zero)
-        for name, course in follow_requests(topology, prediction).items()
+        name: ComparedRequests(course, measured.get(name, Impact(name)), zero)
+        for name, course in replay.courses.items()
     }
     counted = {name for name, compared in requests.items() if compared.is_comparable}
     for name in sorted(counted):
@@ -216,22 +225,25 @@ def compare(
     predicted = _add_replicas(prediction.typical(), topology)
     seen = apply_requests(prediction, (compared.course for compared in requests.values()))
     prediction = replace(prediction, services=seen.services)
-    return Comparison(impact, prediction, observed, predicted, tuple(symptoms), requests=requests)
+    has_packet_loss = any(fault.loss for fault in replay.scenario.faults)
+    return Comparison(impact, prediction, observed, predicted, tuple(symptoms), requests, has_packet_loss)
 
 
 def _keep_unmeasured(impact: Impact) -> Impact:
     """Return the states of a service outside the times for which its requests are compared."""
-    spans = tuple(span for span in impact.spans if span.source not in (Source.REQUESTS, Source.PROBES))
+    spans = tuple(
+        span
+        for span in impact.spans
+        if span.source not in (Source.REQUESTS, Source.PROBES) and not span.is_stale
+    )
     return Impact(impact.service, spans)
 
 
 def _compare_requests(compared: ComparedRequests) -> Iterator[Symptom]:
     assert compared.measured is not None
-    if missing := compared.describe_missing_load():
-        yield Symptom(compared.course.chain.name, "not observed", missing, compared.measured.proof[:1])
     verdict: Verdict = "explained"
     if not compared.matches:
-        verdict = "not observed" if compared.surplus_s > compared.tolerance_s else "unexplained"
+        verdict = "unexplained" if compared.observed_s.any() else "not observed"
     # A few failures that the replay lacks are within the tolerance, but it does not explain them.
     if not compared.matches or (compared.observed_s.any() and compared.predicted_s.any()):
         yield Symptom(compared.course.chain.name, verdict, compared.describe(), compared.measured.proof[:1])

@@ -1,12 +1,8 @@
-"""Simulate an incident again with another design or an earlier response, using the same random numbers.
+"""Simulate an incident again with another design, using the same random numbers.
 
 The incident is given as a scenario, `actual`: its faults, and the Raft leaders at its start. `evaluate` simulates it
-on the unchanged design (`today`), and then once for each change of these kinds:
-
-- Chance: another member leads a Raft group. This is reported, but never recommended.
-- Design: a step of the design search for a chain that failed requests, or one of `CHANGES` to the control plane and
-  to Vault. Only these have a price and drawbacks.
-- Operations: an alert, or stopping a shared cause at its first failure.
+on the unchanged design (`today`), and then once for each change: a step of the design search for a chain that failed
+requests, one of `CHANGES` to the control plane and to Vault, or an alert before space ran out.
 
 Replicates are compared in pairs with the same random numbers, so most of the noise cancels. The saving of a pair is
 the loss without the change minus the loss with it. A chain's loss is its failed requests, and that of any other
@@ -17,17 +13,17 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property, partial, reduce
+from functools import reduce
 from statistics import median
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from meshlab.base.units import humanize_duration
 from meshlab.capacity.cost import monthly_cost
 from meshlab.capacity.explore.dimensions import DIMENSIONS
 from meshlab.incident.impact.service import format_requests
-from meshlab.incident.rank.scenario import SharedCauses, find_affected_voters
+from meshlab.incident.rank.scenario import SharedCauses
 from meshlab.incident.report.candidates import Candidate, Change, list_chain_candidates
 from meshlab.incident.report.compared_requests import MAX_FAILOVER_S
 from meshlab.incident.report.designs import (
@@ -35,27 +31,26 @@ from meshlab.incident.report.designs import (
     adapt_faults,
     find_drawbacks,
     find_obstacle,
+    needs_independence,
 )
+from meshlab.incident.report.runs import Conditions, Run
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import InputError, Topology
-from meshlab.simulate.requests.course import RequestCourse, follow_requests
-from meshlab.simulate.run.prediction import Prediction
+from meshlab.simulate.requests.course import RequestCourse
 from meshlab.simulate.scenario.kinds.requests import RequestFaultKind
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.simulate.scenario.scenario import Scenario
-
-if TYPE_CHECKING:
-    from meshlab.simulate.parameters import Parameters
 
 REPLICATES = 40
 MIN_EFFECT_S = 1.0
 """Smaller changes in downtime are not reported."""
 MIN_SAVED_SHARE = 0.02
 """A saving of a smaller share of an outage is within the noise of the replay. This is an estimate."""
-ALERT_RESPONSE_S = 300.0
-"""Seconds from the first symptom until an operator who was paged at once responds. This is an estimate."""
-MIN_ROLLOUT_PAUSE_S = 60.0
-"""The time between two failures that an operator needs to stop a rollout."""
+USAGE_ALERT = "an alert at 80 % usage, acted on before space ran out"
+SHARED_CAUSE_OBJECTION = (
+    "the stated cause may also hit what is added; "
+    "if the faults were unrelated, give each its own 'shared-cause' in the statement"
+)
 COST_SAMPLES = 2_000
 _FULL_PATTERN = re.compile(r"no space left|ENOSPC|disk quota exceeded|disk (?:is )?full", re.IGNORECASE)
 Quantiles = tuple[float, float, float]
@@ -65,9 +60,8 @@ Quantiles = tuple[float, float, float]
 class RequestSaving(NamedTuple):
     """The failed requests of a chain without and with a change, and their difference, in seconds of its traffic.
 
-    `per_second` is its peak rate, which turns them into requests; 0 if the spec has none. `is_failover` means that
-    requests failed only until a lost replica was noticed. How long that takes depends on whether its pod or its
-    machine failed, which must not decide the advice.
+    `per_second` turns them into requests; it is 0 if the rate is unknown. `is_failover` means that requests failed
+    only until a lost replica was noticed.
     """
 
     was: float
@@ -99,8 +93,6 @@ class Counterfactual:
     was: float
     would: float
     saved: Quantiles
-    chance: bool = False
-    """Whether it is luck, such as which member led, rather than a change that can be made."""
     usd_per_month: float | None = None
     extra_usd_per_month: float | None = None
     """The median cost of the changed design and its difference from today's. None unless the design has a price."""
@@ -121,10 +113,17 @@ class Counterfactual:
 
     @property
     def helps(self) -> bool:
-        """Whether it saves a real share of the `loss`, in nearly all replicates."""
-        if self.requests and self.requests.is_failover:
+        """Whether it saves a real share of the `loss`, in nearly all replicates.
+
+        Any further replica takes a share of a failover's requests, so there it must save most of them.
+        """
+        if self.requests and self.requests.is_failover and not self.saves_most:
             return False
         return self.loss.saved[0] > 0 and self.gain_s >= max(MIN_EFFECT_S, MIN_SAVED_SHARE * self.loss.was)
+
+    @property
+    def saves_most(self) -> bool:
+        return self.gain_s >= max(MIN_EFFECT_S, self.loss.was / 2)
 
     def describe_loss(self, seconds: float) -> str:
         """Return some seconds of `loss` in words."""
@@ -133,35 +132,25 @@ class Counterfactual:
         return f"{humanize_duration(round(seconds))} of {self.service} downtime"
 
 
-@dataclass(frozen=True)
-class _Run:
-    """The replicates of the faults on one design."""
+def _list_downtimes(run: Run, service: str) -> list[float]:
+    """Return the downtime in each replicate. A chain is down by the share of its requests that fails."""
+    if course := run.courses.get(service):
+        return [sum(span.length for span in one.states if not span.state.serving) for one in course.runs]
+    return [timeline.downtime(service) for timeline in run.prediction.timelines]
 
-    design: Topology
-    scenario: Scenario
-    prediction: Prediction
 
-    @cached_property
-    def courses(self) -> Mapping[str, RequestCourse]:
-        return follow_requests(self.design, self.prediction)
+def _only_fails_over(run: Run, chain: str) -> bool:
+    """Return whether a chain stays up, and its remaining replicas answer all requests."""
+    course = run.courses[chain]
+    has_errors = any(isinstance(KINDS[f.kind], RequestFaultKind) or f.loss for f in run.scenario.faults)
+    is_brief = course.median_failed_s <= MAX_FAILOVER_S and not run.prediction.services[chain].p50
+    return is_brief and not (has_errors or course.has_backlog())
 
-    def list_downtimes(self, service: str) -> list[float]:
-        """Return the downtime in each replicate. A chain is down by the share of its requests that fails."""
-        if course := self.courses.get(service):
-            return [sum(span.length for span in run.states if not span.state.serving) for run in course.runs]
-        return [timeline.downtime(service) for timeline in self.prediction.timelines]
 
-    def only_fails_over(self, chain: str) -> bool:
-        """Return whether a chain stays up, and its remaining replicas answer all requests."""
-        course = self.courses[chain]
-        has_errors = any(isinstance(KINDS[f.kind], RequestFaultKind) or f.loss for f in self.scenario.faults)
-        is_brief = course.median_failed_s <= MAX_FAILOVER_S and not self.prediction.services[chain].p50
-        return is_brief and not (has_errors or course.has_backlog())
-
-    def is_affected(self, service: str, min_effect_s: float = MIN_EFFECT_S) -> bool:
-        failed_s = self.courses[service].median_failed_s if service in self.courses else 0.0
-        loss_s = max(self.prediction.services[service].p95, failed_s)
-        return loss_s > 0 and loss_s >= min_effect_s
+def _is_affected(run: Run, service: str, min_effect_s: float = MIN_EFFECT_S) -> bool:
+    failed_s = run.courses[service].median_failed_s if service in run.courses else 0.0
+    loss_s = max(run.prediction.services[service].p95, failed_s)
+    return loss_s > 0 and loss_s >= min_effect_s
 
 
 def with_kms_unseal(topology: Topology) -> Topology:
@@ -240,57 +229,51 @@ SPEC_CHANGES = {
 def evaluate(
     topology: Topology,
     actual: Scenario,
-    parameters: Parameters | None = None,
+    conditions: Conditions,
     replicates: int = REPLICATES,
-    seed: int = 0,
-    responded: float | None = None,
+    *,
     was_full: bool = False,
     shared: SharedCauses | None = None,
+    has_cause: bool = False,
     without_server_errors: Collection[str] = (),
 ) -> tuple[Counterfactual, ...]:
     """Return what each change would have saved or added for each service, within the scenario.
 
-    The same faults occur at the same times, with the same random numbers for the components that both designs
-    have.
-
     Parameters
     ----------
-    responded
-        The time of the first change after the first symptom, in seconds of the scenario.
     was_full
         Whether a disk was seen to be full. An audit device also blocks for other reasons.
     shared
         The faults that the statement attributes to one cause.
+    has_cause
+        Whether the statement has a cause in words, which the other faults may share.
     without_server_errors
         The chains whose failed requests are known to have had no 5xx status.
     """
-    predict = partial(_predict, parameters, replicates, seed)
-    if not actual.faults:
+    today = conditions.run(topology, actual, replicates)
+    affected = [name for name in today.prediction.services if _is_affected(today, name)]
+    if not (affected and actual.faults):
         return ()
-    today = predict(topology, actual)
-    services = list(today.prediction.services)
-    affected = list(filter(today.is_affected, services))
-    # Another leader can also harm a service that stayed up, so this compares all services.
-    results = [
-        replace(result, chance=True)
-        for change, scenario in _vary_leaders(topology, actual)
-        for result in _compare(change, services, today, predict(topology, scenario))
-    ]
-    if not affected:
-        return tuple(results)
     has_downtime = any(outlook.p95 >= MIN_EFFECT_S for outlook in today.prediction.services.values())
     candidates = [*_vary_design(topology, CHANGES if has_downtime else ())]
     candidates += list_chain_candidates(
         topology, [name for name in affected if name in today.courses], actual, without_server_errors
     )
+    results = []
     for candidate in candidates:
         adapted = adapt_faults(topology, actual, candidate.design, shared)
         if not find_obstacle(topology, adapted, candidate.design):
-            changed = predict(candidate.design, adapted)
-            effects = list(_compare(candidate.name, candidate.services or affected, today, changed))
-            results += _add_price(effects, topology, candidate)
-    for change, scenario in (*_vary_alerts(actual, responded, was_full), *_stop_early(actual, shared or {})):
-        results += _compare(change, affected, today, predict(topology, scenario))
+            changed = conditions.run(candidate.design, adapted, replicates)
+            effects = list(
+                _compare(candidate.name, candidate.services or affected, today, changed, conditions)
+            )
+            is_doubtful = has_cause and needs_independence(topology, actual, candidate.design, shared)
+            results += _add_price(effects, topology, candidate, is_doubtful)
+    preventable = ("fill", "block-audit") if was_full else ("fill",)
+    others = tuple(fault for fault in actual.faults if fault.kind not in preventable)
+    if others != actual.faults:
+        alerted = conditions.run(topology, replace(actual, faults=others), replicates)
+        results += _compare(USAGE_ALERT, affected, today, alerted, conditions)
     return tuple(results)
 
 
@@ -299,23 +282,24 @@ def evaluate_design(
     actual: Scenario,
     name: str,
     design: Topology,
-    parameters: Parameters | None,
-    seed: int,
+    conditions: Conditions,
+    *,
     shared: SharedCauses | None = None,
+    has_cause: bool = False,
 ) -> list[Counterfactual]:
     """Return the effect of a design on each service that either design loses, however small the effect is."""
-    predict = partial(_predict, parameters, REPLICATES, seed)
-    today = predict(topology, actual)
-    changed = predict(design, adapt_faults(topology, actual, design, shared))
+    today = conditions.run(topology, actual, REPLICATES)
+    changed = conditions.run(design, adapt_faults(topology, actual, design, shared), REPLICATES)
     common = [service for service in today.prediction.services if service in changed.prediction.services]
-    affected = [name for name in common if today.is_affected(name, 0.0) or changed.is_affected(name, 0.0)]
+    affected = [name for name in common if any(_is_affected(run, name, 0.0) for run in (today, changed))]
     # If no service is affected, one row still shows the design and its price.
-    effects = list(_compare(name, affected or common[:1], today, changed, min_effect_s=0.0))
-    return _add_price(effects, topology, Candidate(name, lambda _: design, design))
+    effects = list(_compare(name, affected or common[:1], today, changed, conditions, min_effect_s=0.0))
+    is_doubtful = has_cause and needs_independence(topology, actual, design, shared)
+    return _add_price(effects, topology, Candidate(name, lambda _: design, design), is_doubtful)
 
 
 def _add_price(
-    effects: Sequence[Counterfactual], topology: Topology, candidate: Candidate
+    effects: Sequence[Counterfactual], topology: Topology, candidate: Candidate, is_doubtful: bool
 ) -> list[Counterfactual]:
     """Return the effects with the design's monthly cost and drawbacks. A cost of 0 means that it is not priced."""
     if not effects:
@@ -327,8 +311,9 @@ def _add_price(
     usd, extra_usd = (
         (after, round(after - before, 6) + 0.0) if after and candidate.is_priced else (None, None)
     )
-    drawbacks = find_drawbacks(topology, design)
-    drawbacks = drawbacks._replace(warnings=(*candidate.caveats, *drawbacks.warnings))
+    errors, warnings = find_drawbacks(topology, design)
+    objections = (SHARED_CAUSE_OBJECTION,) if is_doubtful else ()
+    drawbacks = Drawbacks((*objections, *errors), (*candidate.caveats, *warnings))
     return [
         replace(effect, usd_per_month=usd, extra_usd_per_month=extra_usd, apply=apply, drawbacks=drawbacks)
         for effect in effects
@@ -338,59 +323,6 @@ def _add_price(
 def shows_full_disk(rows: Iterable[EvidenceRow]) -> bool:
     """Return whether a log record reports a disk without free space."""
     return any(_FULL_PATTERN.search(f"{row.text} {row.keys.get('error', '')}") for row in rows)
-
-
-def _predict(
-    parameters: Parameters | None, replicates: int, seed: int, design: Topology, scenario: Scenario
-) -> _Run:
-    """Simulate a scenario on a design. An initial leader that is not a voter in this design is dropped."""
-    from meshlab.simulate.run.run import simulate
-
-    voters = {group.name: group.voters for group in design.raft_groups}
-    leaders = {group: name for group, name in scenario.initial.items() if name in voters.get(group, ())}
-    scenario = replace(scenario, initial=leaders)
-    prediction = simulate(
-        design, scenario, replicates=replicates, seed=seed, parameters=parameters, fail_not_ready=False
-    )
-    return _Run(design, scenario, prediction)
-
-
-def _vary_leaders(topology: Topology, actual: Scenario) -> Iterator[tuple[str, Scenario]]:
-    """Yield the scenario with a fault that hit a leader hitting a follower instead, or the reverse."""
-    for group in topology.raft_groups:
-        leader = actual.initial.get(group.name)
-        affected = find_affected_voters(actual, group, topology)
-        # The voters that were spared if the leader was hit, or that were hit if it was spared.
-        others = [voter for voter in group.voters if (voter in affected) != (leader in affected)]
-        if leader and others:
-            swapped = replace(actual, initial={**actual.initial, group.name: others[0]})
-            yield f"{others[0]} as {group.name} leader instead of {leader}", swapped
-
-
-def _vary_alerts(actual: Scenario, responded: float | None, was_full: bool) -> Iterator[tuple[str, Scenario]]:
-    """Yield the scenario as it would have been with an alert. The repair itself takes as long as it did."""
-    # A usage alert prevents the faults that a full disk caused.
-    preventable = ("fill", "block-audit") if was_full else ("fill",)
-    others = tuple(fault for fault in actual.faults if fault.kind not in preventable)
-    if others != actual.faults:
-        yield "an alert at 80 % usage, acted on before space ran out", replace(actual, faults=others)
-    first, *later = actual.faults
-    # A faster response shortens the first fault by the time gained. That requires an actual response that was
-    # slower than `ALERT_RESPONSE_S` and came during the fault, and a fault that ended.
-    if responded is not None and first.at + ALERT_RESPONSE_S < responded < first.until < math.inf:
-        response_s = responded - first.at
-        shorter = replace(first, lasts=first.lasts - response_s + ALERT_RESPONSE_S)
-        assumed, logged = humanize_duration(ALERT_RESPONSE_S), humanize_duration(round(response_s))
-        change = f"an alert with a response in {assumed} instead of {logged}"
-        yield change, replace(actual, faults=(shorter, *later))
-
-
-def _stop_early(actual: Scenario, shared: SharedCauses) -> Iterator[tuple[str, Scenario]]:
-    """Yield the scenario with only the first fault of a shared cause, if there was time to stop the rest."""
-    for cause, (first, *later) in shared.items():
-        if later and later[0].at - first.at >= MIN_ROLLOUT_PAUSE_S:
-            faults = tuple(fault for fault in actual.faults if fault not in later)
-            yield f"stop the shared cause ({cause}) at its first failure", replace(actual, faults=faults)
 
 
 def _vary_design(topology: Topology, changes: Iterable[tuple[str, Change]]) -> Iterator[Candidate]:
@@ -408,16 +340,21 @@ def _vary_design(topology: Topology, changes: Iterable[tuple[str, Change]]) -> I
 
 
 def _compare(
-    change: str, services: Iterable[str], today: _Run, changed: _Run, min_effect_s: float = MIN_EFFECT_S
+    change: str,
+    services: Iterable[str],
+    today: Run,
+    changed: Run,
+    conditions: Conditions,
+    min_effect_s: float = MIN_EFFECT_S,
 ) -> Iterator[Counterfactual]:
     """Yield the effect on each service whose median saving or loss is at least `min_effect_s`."""
     for service in services:
-        was, would = today.list_downtimes(service), changed.list_downtimes(service)
+        was, would = _list_downtimes(today, service), _list_downtimes(changed, service)
         requests = None
         if service in today.courses and service in changed.courses:
-            requests = _compare_requests(
-                today.courses[service], changed.courses[service], today.only_fails_over(service)
-            )
+            failed_requests = conditions.failed_requests.get(service, math.inf)
+            requests = _compare_requests(today.courses[service], changed.courses[service], failed_requests)
+            requests = requests._replace(is_failover=_only_fails_over(today, service))
         result = Counterfactual(
             change, service, median(was), median(would), _subtract(was, would), requests=requests
         )
@@ -425,12 +362,18 @@ def _compare(
             yield result
 
 
-def _compare_requests(today: RequestCourse, changed: RequestCourse, is_failover: bool) -> RequestSaving:
-    """Count both in seconds of today's traffic, because a design of the user's can have another rate."""
-    rate = today.chain.rate
+def _compare_requests(today: RequestCourse, changed: RequestCourse, failed_requests: float) -> RequestSaving:
+    """Count both in seconds of today's traffic, because a design of the user's can have another rate.
+
+    Where the replay fails more than the `failed_requests` of the evidence, a change saves its share of those.
+    """
+    rate, predicted_s = today.chain.rate, today.median_failed_s
     scale = changed.chain.rate / rate if rate and changed.chain.rate else 1.0
-    saved = _subtract(today.failed_seconds, [scale * seconds for seconds in changed.failed_seconds])
-    return RequestSaving(today.median_failed_s, scale * changed.median_failed_s, saved, rate, is_failover)
+    was_s = min(predicted_s, failed_requests / rate) if rate else predicted_s
+    share = was_s / predicted_s if predicted_s else 1.0
+    savings = _subtract(today.failed_seconds, [scale * seconds for seconds in changed.failed_seconds])
+    low, mid, high = (share * min(saved_s, predicted_s) if saved_s > 0 else saved_s for saved_s in savings)
+    return RequestSaving(was_s, was_s - mid, (low, mid, high), rate)
 
 
 def _subtract(was: Sequence[float], would: Sequence[float]) -> Quantiles:

@@ -47,8 +47,9 @@ def adapt_faults(
     """Return the faults of an incident on another design.
 
     A fault of a client or of KMS is dropped if the design does not use it. A replica's fault stays on its machine,
-    whichever workload of that chain runs there. What the design adds is spared, unless a `shared` cause hit all its
-    peers, such as all replicas of its chain. It then fails with the last of them.
+    whichever workload of that chain runs there, and the fault of a whole chain also hits the clients that the design
+    adds. Anything else that it adds is spared, unless a `shared` cause hit all its peers, such as all replicas of its
+    chain. It then fails with the last of them.
     """
     faults = [_move_to_replica(fault, topology, design) for fault in actual.faults]
     faults = [
@@ -58,9 +59,36 @@ def adapt_faults(
         if any(name in topology for name in fault.names)
         or not any(check_faults(replace(actual, faults=(fault,), initial={}), design))
     ]
+    faults += _extend_to_added_clients(actual.faults, topology, design)
     for related in (shared or {}).values():
         faults += dict.fromkeys(_spread(related, topology, design))
     return replace(actual, faults=tuple(sorted(faults, key=lambda fault: fault.at)))
+
+
+def needs_independence(
+    topology: Topology, actual: Scenario, design: Topology, shared: SharedCauses | None
+) -> bool:
+    """Return whether a design adds to a group of which faults without a `shared` cause hit every member in turn."""
+    attributed = [fault for related in (shared or {}).values() for fault in related]
+    others = [fault for fault in actual.faults if fault not in attributed]
+    return any(_spread(others, topology, design, min_peers=2))
+
+
+def _extend_to_added_clients(
+    faults: Sequence[Fault], topology: Topology, design: Topology
+) -> Iterator[Fault]:
+    """Yield the faults of a whole chain for the workloads that a design adds to it. A load is the Service's already."""
+    for service in topology.platform.chain_services:
+        members = service.workload_names
+        if service.main.name not in design:
+            continue
+        added = [
+            name for name in design.platform.list_service_members(service.main.name) if name not in members
+        ]
+        for fault in faults:
+            is_of_chain = fault.targets == (service.main.name,) and not fault.machine and fault.kind != "load"
+            if is_of_chain and all(replace(fault, targets=(name,)) in faults for name in members):
+                yield from (replace(fault, targets=(name,)) for name in added)
 
 
 def _is_spared(fault: Fault, design: Topology) -> bool:
@@ -70,12 +98,14 @@ def _is_spared(fault: Fault, design: Topology) -> bool:
     return bool(fault.machine) and fault.machine in design and is_moved
 
 
-def _spread(related: Sequence[Fault], topology: Topology, design: Topology) -> Iterator[Fault]:
+def _spread(
+    related: Sequence[Fault], topology: Topology, design: Topology, min_peers: int = 1
+) -> Iterator[Fault]:
     """Yield the faults of the peers that a design adds to a group in which none was spared."""
     design_peers = _group_peers(design)
     for key, peers in _group_peers(topology).items():
         first_faults = [next(filter(peer.is_hit_by, related), None) for peer in peers]
-        if peers and all(first_faults):
+        if len(peers) >= min_peers and all(first_faults):
             last = max(filter(None, first_faults), key=lambda fault: fault.at)
             known = {peer.machine or peer.component for peer in peers}
             added = (peer for peer in design_peers[key] if (peer.machine or peer.component) not in known)
@@ -103,6 +133,7 @@ def find_drawbacks(topology: Topology, design: Topology) -> Drawbacks:
     errors, warnings = (
         [finding.message.rstrip(".") for finding in messages[severity]] for severity in ("error", "warning")
     )
+    errors = [f"its review has an error: {message}" for message in errors]
     return Drawbacks(tuple(errors), (*_list_omissions(topology, design), *warnings))
 
 

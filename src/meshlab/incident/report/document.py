@@ -6,7 +6,6 @@ from dataclasses import dataclass, replace
 
 from meshlab.base.reporting.blocks import Section, Sentence
 from meshlab.incident.collect.files.store import SOURCES
-from meshlab.incident.detect.formatting import summarize_names
 from meshlab.incident.report import sections
 from meshlab.incident.report.actions import Action
 from meshlab.incident.report.blocks import Page, anonymize_accounts
@@ -39,9 +38,9 @@ def build_report(facts: ReportFacts) -> Report:
     """Return the two pages followed by the appendix, whose sections without content are left out."""
     incident = facts.incident
     timeline = build_timeline(facts)
-    title = facts.written.get("title") or _make_title(facts)
+    title = facts.written.get("title") or facts.headline
     owner = f"Owner: {facts.written['owner']}" if facts.written.get("owner") else ""
-    subtitle = " · ".join(filter(None, (_describe_period(facts), owner)))
+    subtitle = " · ".join(filter(None, (f"Post-mortem of {facts.name}", _describe_period(facts), owner)))
     heading_lines = 1.5 * estimate_lines(title, width=LINE_WIDTH / 1.8) + estimate_lines(subtitle)
     pages = build_main_pages(facts, timeline, heading_lines)
     about = Sentence(f"{facts.subtitle}. Times are in UTC, unless a table names another zone.")
@@ -71,18 +70,6 @@ def build_report(facts: ReportFacts) -> Report:
 
 def _is_in_response(row: EvidenceRow) -> bool:
     return "series" in row.keys and "sample_lines" not in row.keys
-
-
-def _make_title(facts: ReportFacts) -> str:
-    """Return a title that names the affected services. The cause has its own section."""
-    down = [impact.service for impact in facts.assessment.services if impact.periods]
-    failing = [
-        impact.service for impact in facts.assessment.services if impact.failures or impact.client_failures
-    ]
-    if not failing:
-        return f"Post-mortem of {facts.name}"
-    effect = "outage of" if down else "failed requests to"
-    return f"Post-mortem of {facts.name}: {effect} {summarize_names(down or failing, 3)}"
 
 
 def _describe_period(facts: ReportFacts) -> str:

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from meshlab.base.reporting.blocks import Section, Statement
-from meshlab.incident.report.replay_check import ReplayCheck
 
 if TYPE_CHECKING:
     from meshlab.incident.impact.assessment import IncidentImpact
@@ -19,13 +18,19 @@ if TYPE_CHECKING:
     from meshlab.incident.report.from_logs.lanes import Lane
     from meshlab.incident.report.team_clock import TeamClock
     from meshlab.incident.store.rows import EvidenceRow
-    from meshlab.model import State, Timeline
+    from meshlab.model import State
 
 
 STATED = "Stated"
 """The label of the start and the end of a stated fault."""
 WRITTEN = "Team"
 """The label of the operator's entries."""
+IMPACT, RECOVERY = "Impact", "Recovery"
+"""The labels of the start and the end of a service's failures."""
+GAP = "Gap"
+"""The label of the last evidence of failures whose end is unknown."""
+REPLICA = "Replica"
+"""The label of a change in the state of a chain replica, which its users need not notice."""
 DETECTION, RESPONSE = "Detection", "Response"
 """The labels of an alert, and of its acknowledgement."""
 
@@ -61,10 +66,10 @@ class ReportFacts:
         The evidence, with only the findings that the report covers.
     ranking
         The causes as JSON, with the operator's edits applied.
-    conclusion
-        The analysis's own answer. A confirmed cause replaces it.
-    outcome
-        What users saw, as a clause.
+    headline
+        What users saw, for how long, and why.
+    has_confirmed_cause, conclusion
+        Whether a person confirmed the cause, and otherwise the stated faults or the analysis's own answer.
     status
         Whether the incident is over, and the caveats that a reader must not miss.
     assessment, impact
@@ -73,6 +78,8 @@ class ReportFacts:
         When users were first affected, and when the incident was over; None if the evidence does not show it.
     onset
         The time of the first symptom, on the axis of `milestones`.
+    earliest
+        The start of a recording or of the stated period. Nothing links an earlier event to the incident.
     milestones
         The symptoms and recoveries. The builder adds changes, alerts and the operator's evidence.
     clock, format_time
@@ -80,7 +87,8 @@ class ReportFacts:
     cause_notes
         What followed from the first cause, and what it does not explain.
     counterfactuals
-        None if the cause was not simulated. `counterfactual_notes` describe how they were.
+        None if the cause was not simulated, or if its replay does not match.
+        `counterfactual_notes` say what they assume.
     details
         The sections about the replay and the evidence.
     log_rows
@@ -97,23 +105,24 @@ class ReportFacts:
     name: str
     subtitle: str
     ranking: Mapping[str, Any]
-    outcome: str
-    conclusion: Statement
+    headline: str
+    is_stated: bool
+    has_confirmed_cause: bool
+    conclusion: str
     status: tuple[Statement, ...]
     assessment: IncidentImpact
     impact: tuple[Statement, ...]
     impact_start: Milestone | None
     impact_end: Milestone | None
     onset: float | None
+    earliest: float
     milestones: tuple[Milestone, ...]
     clock: TeamClock
     format_time: Callable[[float], str]
     cause_notes: tuple[Statement, ...]
-    replay_check: ReplayCheck
     actions: tuple[Action, ...]
     counterfactuals: tuple[Counterfactual, ...] | None
     counterfactual_notes: str
-    lessons: tuple[Statement, ...]
     details: tuple[Section, ...]
     log_rows: tuple[EvidenceRow, ...]
     simulations: Mapping[str, str]
@@ -123,11 +132,6 @@ class ReportFacts:
     trigger: Statement | None = None
     shifts: tuple[Shift, ...] = ()
     replicas: tuple[Mapping[str, Any], ...] = ()
-
-    @property
-    def compared(self) -> tuple[Timeline, Timeline] | None:
-        """The observed and the predicted states; None if the cause was not simulated."""
-        return (self.comparison.observed, self.comparison.predicted) if self.comparison else None
 
     @property
     def written(self) -> Mapping[str, Any]:

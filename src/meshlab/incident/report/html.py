@@ -1,4 +1,4 @@
-"""A post-mortem as HTML: citations link to an appendix that quotes the log lines."""
+"""A post-mortem as HTML: one file, whose citations link to the quoted log lines in its appendix."""
 
 from __future__ import annotations
 
@@ -14,19 +14,14 @@ def html(report: Page, figures: Mapping[str, bytes | str], script: str = "") -> 
     # Folded sections go last: they print expanded and can fill many pages.
     sections = sorted(report.sections, key=lambda section: section.folded)
     quotes = report.quotes
-    if quotes and not report.quotes_url:
+    if quotes:
         sections.append(define_quotes(quotes))
 
     def cite(location: str) -> Link:
-        url = f"{report.quotes_url}#{make_anchor(location)}" if location in quotes else ""
+        url = f"#{make_anchor(location)}" if location in quotes else ""
         return Link(SIMULATION_LABELS.get(location, location), url)
 
     document = Document(
-        report.title,
-        report.list_subtitles(),
-        tuple(sections),
-        cite,
-        quotes=quotes,
-        main_count=report.main_count,
+        report.title, (report.subtitle,), tuple(sections), cite, quotes=quotes, main_count=report.main_count
     )
     return html_report(document, figures, "post-mortem", script)

@@ -1,4 +1,7 @@
-"""The two pages of a post-mortem, and the parts of their sections that go to the appendix instead."""
+"""The two pages of a post-mortem, and the parts of their sections that go to the appendix instead.
+
+The pages have what was measured or stated. Their only prediction is one recommended change, among the actions.
+"""
 
 from __future__ import annotations
 
@@ -19,15 +22,16 @@ from meshlab.base.reporting.blocks import (
     to_plain_text,
 )
 from meshlab.incident.detect.formatting import format_count, join_names, shorten_text, summarize_names
+from meshlab.incident.impact.service import format_requests
 from meshlab.incident.report.actions import Action
-from meshlab.incident.report.blocks import COUNTERFACTUALS, REPLAY, build_table
+from meshlab.incident.report.blocks import COUNTERFACTUALS, build_table
 from meshlab.incident.report.facts import STATED, WRITTEN, Milestone, ReportFacts
 from meshlab.incident.report.formatting import to_sentence
 from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.summary import ASSUMED_FAULT, list_confirmed
 from meshlab.incident.report.log_lines import format_log_line
 from meshlab.incident.report.page_limit import count_fitting, estimate_lines
-from meshlab.incident.report.response import Response, tabulate_response
+from meshlab.incident.report.response import tabulate_response
 from meshlab.incident.report.timeline import IncidentTimeline, format_time_range
 
 OVERVIEW = "overview"
@@ -50,11 +54,9 @@ _COMMON_START_PATTERN = re.compile(
 _ACTION_LABELS = {
     "now": "Now",
     "if it recurs": "If it recurs",
-    "wake": "Page",
     "tell apart": "Check",
     "prevent": "Prevent",
     "detect": "Monitor",
-    "model": "Calibrate",
 }
 
 Paragraph = Sentence | Statement | Code
@@ -70,10 +72,10 @@ class MainPages(NamedTuple):
 def build_main_pages(facts: ReportFacts, timeline: IncidentTimeline, heading_lines: float) -> MainPages:
     """Return as much of each section as fits below a title of this height, and the rest."""
     prose: dict[str, list[Paragraph]] = {
-        "summary": list(_summarize(facts, timeline.response)),
+        "summary": list(_summarize(facts)),
         "impact": [*facts.impact, *_quote_detail(facts, "impact")],
         "cause": list(_explain_cause(facts)),
-        "lessons": _list_lessons(facts),
+        "lessons": [*map(Statement, facts.written.get("lessons", ()))] or [Sentence("Not written yet.")],
     }
     actions = _choose_actions(facts)
     heights = {anchor: list(map(_measure_paragraph, paragraphs)) for anchor, paragraphs in prose.items()}
@@ -148,8 +150,11 @@ def _measure_paragraph(block: Paragraph) -> float:
     return estimate_lines(block.text, block.evidence) + block.text.count("\n")
 
 
-def _summarize(facts: ReportFacts, response: Response) -> Iterator[Paragraph]:
-    yield Sentence(_describe_outcome(facts, response), lead=True)
+def _summarize(facts: ReportFacts) -> Iterator[Paragraph]:
+    """Yield the headline unless it is the title, then when the impact was, and what the team wrote."""
+    headline = f"{facts.headline}." if facts.written.get("title") else ""
+    if lead := f"{headline} {_describe_extent(facts)}".strip():
+        yield Sentence(lead, lead=True)
     yield from _quote_detail(facts, "trigger", "Trigger: ")
     yield from _quote_detail(facts, "resolution", "Resolution: ")
     trigger = [facts.trigger] if facts.trigger and not facts.written.get("trigger") else []
@@ -157,16 +162,23 @@ def _summarize(facts: ReportFacts, response: Response) -> Iterator[Paragraph]:
         yield replace(statement, text=simplify(statement.text))
 
 
-def _describe_outcome(facts: ReportFacts, response: Response) -> str:
-    """Return what users saw, and when."""
-    clock, began, recovered = facts.clock, facts.impact_start, response.recovered
+def _describe_extent(facts: ReportFacts) -> str:
+    """Return when the impact began and ended, and the failed requests that were counted."""
+    clock, began, ended = facts.clock, facts.impact_start, facts.impact_end
     if began is None:
-        return _capitalize(f"{facts.outcome}.")
-    day, start = clock.format_date(began.time), clock.format_time(began.time)
-    if recovered is None:
-        return f"On {day}, from {start}, {facts.outcome}. The evidence does not show the end."
-    end = clock.format_time(recovered.time)
-    return f"On {day}, {f'at {start}' if start == end else f'between {start} and {end}'}, {facts.outcome}."
+        return ""
+    start = f"The impact began on {clock.format_date(began.time)} at {clock.format_time(began.time)}"
+    end = (
+        f" and ended at {clock.format_time(ended.time)}" if ended else "; the evidence does not show its end"
+    )
+    affected = [one for one in facts.assessment.services if one.failures or one.client_failures]
+    counted = [one for one in affected if one.requests and not one.requests.is_estimated]
+    count = sum(one.failed_requests or 0.0 for one in counted)
+    if not count:
+        return f"{start}{end}."
+    amount = "About" if all(one.is_fully_measured for one in counted) else "At least"
+    services = join_names(one.service for one in counted if one.failed_requests)
+    return f"{start}{end}. {amount} {format_requests(count)} requests to {services} failed."
 
 
 def _format_event(entry: Milestone) -> str:
@@ -206,26 +218,15 @@ def _split_timeline(
 
 
 def _explain_cause(facts: ReportFacts) -> Iterator[Paragraph]:
-    """Yield the cause and the verdict of its replay, and then what supports it."""
-    ranking, check = facts.ranking, facts.replay_check
-    confirmed = list_confirmed(ranking)
+    """Yield the cause, and then what supports it."""
+    ranking = facts.ranking
+    confirmed = list_confirmed(ranking) if facts.has_confirmed_cause else []
     for cause in confirmed:
         yield from _split_paragraphs(f"Confirmed by the team: {cause['name'].removesuffix('.')}.")
         assumptions = (reason for reason in cause["confidence_evidence"] if reason.startswith(ASSUMED_FAULT))
         yield from (Statement(to_sentence(reason)) for reason in assumptions)
     if not confirmed:
-        yield replace(facts.conclusion, text=simplify(facts.conclusion.text))
-    if facts.comparison:
-        yield Statement(facts.comparison.verdict, (REPLAY,))
-        if check.reproduces is None:
-            yield from facts.comparison.list_unverified()
-        elif not check.reproduces:
-            yield from check.details
-            yield from (
-                Statement(note.replace("`", "")) for note in facts.comparison.list_request_assumptions()
-            )
-    else:
-        yield Statement(check.describe(), check.list_citations()[:3])
+        yield Sentence(simplify(facts.conclusion))
     yield from (replace(note, text=_reword_states(note.text)) for note in facts.cause_notes)
     if rejected := ranking.get("rejected"):
         yield Statement(f"Ruled out by the team: {'; '.join(cause['name'] for cause in rejected)}.")
@@ -246,21 +247,18 @@ def _show_evidence(cause: Mapping[str, Any]) -> Iterator[Paragraph]:
             yield Code(shorten_text(quote.text, MAX_QUOTE_LENGTH), (quote.place,))
 
 
-def _list_lessons(facts: ReportFacts) -> list[Paragraph]:
-    lessons: list[Paragraph] = [*map(Statement, facts.written.get("lessons", ())), *facts.lessons]
-    return lessons or [Sentence("Not written yet.")]
-
-
 def _choose_actions(facts: ReportFacts) -> list[Action]:
-    """Return the team's actions, the design change that helped most, and without the former a few suggestions."""
+    """Return the best design change, the team's actions, and without those a few suggestions; the last may not fit."""
     first = [action for action in facts.actions if action.text in facts.written.get("first_actions", ())]
     follow_ups = [action for action in facts.actions if action.kind == "follow-up"]
     replayed = [action for action in facts.actions if COUNTERFACTUALS in action.evidence]
-    advice = [] if follow_ups else [action for action in facts.actions if action not in replayed]
+    # The advice for a ranked cause need not fit the incident that the team stated.
+    is_wanted = not follow_ups and (facts.has_confirmed_cause or not facts.is_stated)
+    advice = [action for action in facts.actions if is_wanted and action not in replayed]
     count = MAX_SUGGESTIONS
     if advice[count:] and advice[count].kind == "never":  # A warning stays with the advice before it.
         count += 1
-    return list(dict.fromkeys([*first, *follow_ups, *advice[:count], *replayed[:1]]))
+    return list(dict.fromkeys([*replayed[:1], *first, *follow_ups, *advice[:count]]))
 
 
 def _format_action(action: Action) -> str:
@@ -286,7 +284,8 @@ def _measure_action(action: Action, facts: ReportFacts) -> float:
     return max(owner_lines, estimate_lines(_format_action(action), action.evidence[:1], _ACTION_WIDTH))
 
 
-def _split_actions(facts: ReportFacts, chosen: Sequence[Action]) -> tuple[Section, Section]:
+def _split_actions(facts: ReportFacts, fitting: Sequence[Action]) -> tuple[Section, Section]:
+    chosen = [action for action in facts.actions if action in fitting]
     rest = [action for action in facts.actions if action not in chosen]
     numbers = {action: number for number, action in enumerate((*chosen, *rest), 1)}
 

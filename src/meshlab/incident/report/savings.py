@@ -63,21 +63,19 @@ def list_drawbacks(results: Sequence[Counterfactual]) -> list[str]:
     for (errors, warnings), changes in group_by(drawbacks, drawbacks.__getitem__).items():
         names = f"{changes[0]}, and of {len(changes) - 1} more" if changes[1:] else changes[0]
         if errors:
-            sentences.append(
-                f"Not recommended, because of errors in the review of {names}: {'; '.join(errors)}."
-            )
+            sentences.append(f"Not recommended ({names}): {'; '.join(errors)}.")
         elif warnings:
             sentences.append(f"Drawbacks of {names}: {'; '.join(warnings)}.")
     return sentences
 
 
-def select_worthwhile(results: Sequence[Counterfactual]) -> dict[str, str]:
+def select_worthwhile(results: Sequence[Counterfactual]) -> dict[str, list[Counterfactual]]:
     """Return the changes that save more than they add, best first, each with its effect on every service.
 
-    A change is left out unless it `helps` some service, and adds no error to the review of the design.
+    A change is left out unless it `helps` some service, and its drawbacks have no error.
     """
     ordered = sorted(
-        (result for result in results if not (result.chance or result.drawbacks.errors)),
+        (result for result in results if not result.drawbacks.errors),
         key=lambda result: -result.gain_s,
     )
     by_change = group_by(ordered, lambda result: result.change)
@@ -99,7 +97,7 @@ def select_worthwhile(results: Sequence[Counterfactual]) -> dict[str, str]:
         ), math.inf if is_unpriced else first.extra_usd_per_month or 0.0
 
     return {
-        change: _describe_effects(by_change[change])
+        change: by_change[change]
         for change in sorted(by_change, key=rank)
         if savings[change] > 0 and any(result.helps for result in by_change[change])
     }
@@ -107,17 +105,18 @@ def select_worthwhile(results: Sequence[Counterfactual]) -> dict[str, str]:
 
 def describe_best_change(results: Sequence[Counterfactual]) -> str:
     """Return the first of `select_worthwhile` with its median effects and its cost; empty if there is none."""
-    change = next(iter(select_worthwhile(results)), None)
-    effects = sorted(
-        (result for result in results if result.change == change), key=lambda result: -result.gain_s
-    )
-    if not effects:
+    worthwhile = select_worthwhile(results)
+    if not worthwhile:
         return ""
+    effects = next(iter(worthwhile.values()))
+    return f"Most effective change: {_name_with_price(effects[0])}. In the replay, it {describe_effects(effects)}"
+
+
+def describe_effects(effects: Sequence[Counterfactual]) -> str:
+    """Return what one change saves and adds, as a predicate; empty if it has no effect."""
     saved = _describe_losses([effect for effect in effects if effect.gain_s >= MIN_EFFECT_S])
     added = _describe_losses([effect for effect in effects if effect.gain_s <= -MIN_EFFECT_S])
-    cost = f" ({remarks})" if (remarks := _describe_price(effects[0])) else ""
-    but = f", but adds {added}" if added else ""
-    return f"Most effective change: {change}{cost}, which saves {saved} in the replay{but}"
+    return ", but ".join(f"{verb} {losses}" for verb, losses in (("saves", saved), ("adds", added)) if losses)
 
 
 def _describe_losses(effects: Sequence[Counterfactual]) -> str:
@@ -135,16 +134,9 @@ def _describe_price(result: Counterfactual) -> str:
     return "; ".join(filter(None, (format_extra_cost(result), *result.drawbacks.warnings[:1])))
 
 
-def _describe_effects(effects: Sequence[Counterfactual]) -> str:
-    savings = "; ".join(_describe_effect(effect) for effect in effects if abs(effect.gain_s) >= MIN_EFFECT_S)
-    return savings
-
-
-def _describe_effect(effect: Counterfactual) -> str:
-    if effect.requests:
-        return f"{'saves' if effect.gain_s > 0 else 'costs'} {effect.describe_loss(abs(effect.gain_s))}"
-    verb = "saves " if effect.gain_s > 0 else ""
-    return f"{verb}{_format_saving(effect.saved)} of {effect.service} downtime"
+def _name_with_price(result: Counterfactual) -> str:
+    price = _describe_price(result)
+    return f"{result.change} ({price})" if price else result.change
 
 
 def _format_saved_requests(result: Counterfactual) -> str:
@@ -163,20 +155,18 @@ def format_extra_cost(result: Counterfactual) -> str:
 
 
 def list_preventive_actions(counterfactuals: Sequence[Counterfactual]) -> list[Action]:
-    """Return the changes to the spec or to operations that helped in the simulation."""
-    by_change = {result.change: result for result in counterfactuals}
+    """Return the changes that would have saved most of a service's failed requests or downtime, the best first."""
     actions = []
-    for change, saving in select_worthwhile(counterfactuals).items():
-        remarks = _describe_price(by_change[change])
+    for change, effects in select_worthwhile(counterfactuals).items():
+        if not any(effect.saves_most for effect in effects):
+            continue
+        # A user's saved corrections refer to an action by its text, so this wording must not change.
+        text = _name_with_price(effects[0])
+        reasons = [f"the replay predicts that it {describe_effects(effects)}"]
         if change in SPEC_CHANGES:
-            # A user's saved corrections refer to an action by its text, so this wording must not change.
-            text, saving = (
-                f"{change}: in the spec, {SPEC_CHANGES[change]}",
-                "; ".join(filter(None, (saving, remarks))),
-            )
-        else:
-            text = f"{change} ({remarks})" if remarks else change
-        actions.append(Action("prevent", text, f"in this incident's replay it {saving}", (COUNTERFACTUALS,)))
+            text = f"{change}: in the spec, {SPEC_CHANGES[change]}"
+            reasons.append(_describe_price(effects[0]))
+        actions.append(Action("prevent", text, "; ".join(filter(None, reasons)), (COUNTERFACTUALS,)))
     return actions
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime
 
-from meshlab.base.units import humanize_duration
 from meshlab.incident.clocks.zones import get_tzinfo
 from meshlab.incident.episodes.scope import Summary, selected
+from meshlab.incident.impact.service import format_duration
 
 MAX_SPAN_WITH_SECONDS_S = 20 * 60
 
@@ -61,7 +61,7 @@ class TeamClock:
         if duration_s < 1:
             return "under 1 s"
         step_s = 1 if self.has_seconds or duration_s < 300 else 60
-        return humanize_duration(step_s * round(duration_s / step_s))
+        return format_duration(step_s * round(duration_s / step_s))
 
     def _format_offset(self, time: float) -> str:
         local = self.to_local(time)

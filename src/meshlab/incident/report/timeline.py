@@ -13,7 +13,17 @@ from meshlab.incident.detect.formatting import join_names
 from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding
 from meshlab.incident.record import Incident
 from meshlab.incident.report.chat import to_plain_message
-from meshlab.incident.report.facts import DETECTION, STATED, WRITTEN, Milestone, ReportFacts
+from meshlab.incident.report.facts import (
+    DETECTION,
+    GAP,
+    IMPACT,
+    RECOVERY,
+    REPLICA,
+    STATED,
+    WRITTEN,
+    Milestone,
+    ReportFacts,
+)
 from meshlab.incident.report.from_logs.content import citation
 from meshlab.incident.report.from_logs.summary import CONTEXT_S, list_confirmed, seconds
 from meshlab.incident.report.response import Response, find_response
@@ -61,7 +71,7 @@ def build_timeline(facts: ReportFacts) -> IncidentTimeline:
         dict.fromkeys((*entries, *chosen)), key=lambda entry: (entry.time, entry.label != STATED)
     )
     # If the pages cannot hold all that the author chose, the end is kept.
-    ranked = [*chosen[-1:], *chosen] if chosen else _choose_entries(entries, response)
+    ranked = [*chosen[-1:], *chosen] if chosen else _choose_entries(entries, response, facts)
     kept = [entry for entry in entries if not _is_removed(entry, entries, facts)]
     return IncidentTimeline(
         kept, [entry for entry in dict.fromkeys(ranked) if entry in kept], unmatched, response
@@ -107,7 +117,7 @@ def _match_choice(choice: Mapping[str, Any], entries: Sequence[Milestone]) -> li
     return near[:1] or [Milestone(at, WRITTEN, choice["text"])]
 
 
-def _choose_entries(entries: Sequence[Milestone], response: Response) -> list[Milestone]:
+def _choose_entries(entries: Sequence[Milestone], response: Response, facts: ReportFacts) -> list[Milestone]:
     """Return the entries that tell the story, the most important first."""
     by_label = group_by(entries, lambda entry: entry.label)
     moments = {
@@ -115,12 +125,15 @@ def _choose_entries(entries: Sequence[Milestone], response: Response) -> list[Mi
         for moment in (response.detected, response.responded)
         if moment
     }
+    origins = [entry for label in ("Cause", "Trigger", "Onset") for entry in by_label[label][:1]]
     major = [
-        *by_label["Impact"][:1],
-        *by_label["Recovery"][-1:],
-        *(entry for label in ("Cause", "Trigger", "Onset", STATED) for entry in by_label[label][:1]),
+        *(by_label[IMPACT] or by_label[REPLICA])[:1],
+        *(by_label[GAP] or by_label[RECOVERY] or by_label[REPLICA])[-1:],
+        *(by_label[STATED][:MIN_ENTRIES] or origins),
         *(entry for entry in entries if (entry.time, entry.label, entry.evidence) in moments),
         *by_label[STATED][-1:],
+        *by_label[IMPACT][1:2],
+        *by_label[RECOVERY][-2:],
     ]
     notes = by_label.pop(WRITTEN, [])
     own, imported = (
@@ -130,9 +143,12 @@ def _choose_entries(entries: Sequence[Milestone], response: Response) -> list[Mi
     major = list(dict.fromkeys([*major, *by_label[STATED]]))[:MAX_ENTRIES]
     by_label.pop("Alert", None)  # That an alert was resolved adds little to the recovery.
     by_label[DETECTION] = by_label[DETECTION][:1]
+    # Once the faults are stated, nothing links a finding or a logged change to them.
+    labels = (IMPACT, RECOVERY, "Evidence", REPLICA) if by_label[STATED] else tuple(by_label)
     # Each label gets one entry before any gets a second, so that many symptoms cannot hide a change.
-    minor = filter(None, chain.from_iterable(zip_longest(*by_label.values())))
-    return list(dict.fromkeys([*major, *minor]))[: max(len(major), MIN_ENTRIES)]
+    minor = filter(None, chain.from_iterable(zip_longest(*(by_label[label] for label in labels))))
+    related = (entry for entry in minor if entry.time >= facts.earliest)
+    return list(dict.fromkeys([*major, *related]))[: max(len(major), MIN_ENTRIES)]
 
 
 def _merge_simultaneous(milestones: Sequence[Milestone], facts: ReportFacts) -> list[Milestone]:

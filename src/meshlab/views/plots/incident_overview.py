@@ -16,7 +16,7 @@ from meshlab.incident.report.facts import ReportFacts
 from meshlab.incident.report.response import Response
 from meshlab.model import State
 from meshlab.views import style
-from meshlab.views.plots.failed_requests import has_failed_requests, plot_failed_requests
+from meshlab.views.plots.failed_requests import plot_failed_requests
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -32,7 +32,6 @@ _BAR_STYLES = {
     "some requests fail": State.NO_LEADER,
     "replica out": State.NO_QUORUM,
     "degraded": State.DEGRADED,
-    "unavailable in the replay": State.UNREACHABLE,
 }
 """The state whose colour each kind of bar has."""
 
@@ -47,18 +46,18 @@ class _Bar(NamedTuple):
 
 
 def plot_overview(facts: ReportFacts, response: Response) -> Figure | None:
-    """Return the figure, in the team's zone; None if nothing dated was observed or predicted."""
+    """Return the figure, in the team's zone; None if nothing dated was observed."""
     from matplotlib.figure import Figure
 
     impact, clock = facts.assessment, facts.clock
-    bars = list(_iter_observed(facts)) or list(_iter_predicted(facts)) or list(_iter_findings(facts))
-    has_requests = has_failed_requests(impact, facts.comparison)
+    bars = list(_iter_observed(facts)) or list(_iter_findings(facts))
+    has_requests = any(service.requests for service in impact.services)
     if not (bars or has_requests):
         return None
     figure = Figure(figsize=SIZE_INCHES, layout="constrained", facecolor=style.BACKGROUND_COLOUR)
     axes = figure.subplots()
     if has_requests:
-        plot_failed_requests(impact, facts.comparison, axes, get_tzinfo(clock.zone))
+        plot_failed_requests(impact, None, axes, get_tzinfo(clock.zone))
         zero = impact.period[0] if impact.period else 0.0
     else:
         zero = clock.start
@@ -88,19 +87,6 @@ def _iter_observed(facts: ReportFacts) -> Iterator[_Bar]:
         if interval.state is not State.UP and interval.component not in failed:
             kind = "degraded" if interval.state.serving else "unavailable"
             yield _Bar(interval.component, kind, epoch + interval.start, epoch + interval.end)
-
-
-def _iter_predicted(facts: ReportFacts) -> Iterator[_Bar]:
-    if facts.compared is None or (epoch := facts.compared[0].epoch) is None:
-        return
-    services = facts.incident.topology.service_names
-    for interval in sorted(
-        facts.compared[1].intervals, key=lambda interval: interval.component not in services
-    ):
-        if not interval.state.serving:
-            yield _Bar(
-                interval.component, "unavailable in the replay", epoch + interval.start, epoch + interval.end
-            )
 
 
 def _iter_findings(facts: ReportFacts) -> Iterator[_Bar]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta, tzinfo
+from functools import reduce
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
@@ -108,6 +109,9 @@ def plot_replay_diagrams(
     """Draw the cluster as observed and as simulated. Components whose state was not observed are drawn plain."""
     from matplotlib.figure import Figure
 
+    # With a rate, a replica would be labelled with its load at the spec's peak, which is not the day's.
+    idle = (replace(workload, requests_per_second=0.0) for workload in topology.workloads)
+    topology = reduce(Topology.with_component, idle, topology)
     time = _find_worst_time(observed, predicted) if time is None else time
     clock = f"{datetime.fromtimestamp((observed.epoch or 0.0) + time, UTC):%H:%M:%S} UTC"
     width, height = plot_topology(

@@ -14,6 +14,7 @@ from meshlab.incident.report.main_pages import OVERVIEW
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.store.store import ENTRIES_FILE
 from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewer
+from meshlab.views.plots.failed_requests import has_failed_requests, plot_failed_requests
 from meshlab.views.plots.incident_overview import plot_overview
 from meshlab.views.plots.lag import plot_lags
 from meshlab.views.plots.lanes import render_swimlanes
@@ -49,11 +50,15 @@ def render_overview(report: Report) -> dict[str, bytes]:
 
 def _render_cluster(report: Report) -> dict[str, bytes]:
     """Return the figures of the replay, or else the diagram if the topology was given or could be derived."""
-    if compared := report.facts.compared:
-        return {
-            "replay": render_png(plot_replay_lanes(report.topology, *compared, inches=PRINT_WIDTH_INCHES)),
-            "diagrams": render_png(plot_replay_diagrams(report.topology, *compared)),
+    if comparison := report.facts.comparison:
+        states = comparison.observed, comparison.predicted
+        figures = {
+            "replay": plot_replay_lanes(report.topology, *states, inches=PRINT_WIDTH_INCHES),
+            "diagrams": plot_replay_diagrams(report.topology, *states),
         }
+        if has_failed_requests(comparison.impact, comparison):
+            figures["requests"] = plot_failed_requests(comparison.impact, comparison)
+        return {name: render_png(figure) for name, figure in figures.items()}
     if not has_topology(report.facts.incident):
         return {}
     from meshlab.views.topology.plot import plot_topology
@@ -63,7 +68,7 @@ def _render_cluster(report: Report) -> dict[str, bytes]:
 
 def render_report_page(report: Page, pictures: Mapping[str, bytes]) -> str:
     """Return the report as HTML, including the log viewer if the log store exists."""
-    folder = report.evidence.parent if report.evidence and not report.quotes_url else None
+    folder = report.evidence.parent if report.evidence else None
     log_data = lines(folder) if folder and (folder / ENTRIES_FILE).exists() else {}
     figures: dict[str, bytes | str] = {**pictures, "lines": render_log_viewer(log_data) if log_data else ""}
     if isinstance(report, Report) and report.facts.lanes:
@@ -71,33 +76,22 @@ def render_report_page(report: Page, pictures: Mapping[str, bytes]) -> str:
     return html(report, figures, load_viewer_script() if log_data else "")
 
 
-def render_html_files(report: Report, file: Path, pictures: Mapping[str, bytes]) -> dict[Path, str]:
-    """Return the two pages for an HTML `file`, and their appendix for a file beside it."""
-    appendix_file = _name_companion(file, f"appendix{file.suffix}")
-    main, appendix = report.split(file.name, appendix_file.name)
-    return {file: render_report_page(main, pictures), appendix_file: render_report_page(appendix, pictures)}
-
-
 def render_markdown_files(
     report: Report, file: Path, pictures: Mapping[str, bytes], *, links: bool = True
 ) -> dict[Path, str | bytes]:
     """Return the two pages for a Markdown `file`, and their figure and appendix for files beside it."""
     appendix_file, figure_file = _name_companion(file, "appendix.md"), _name_companion(file, "figure.png")
-    main, appendix = report.split(file.name, appendix_file.name)
     picture = pictures.get(OVERVIEW)
     figures = {OVERVIEW: f"./{figure_file.name}"} if picture else {}
-    return {
-        file: markdown(main, figures, file.parent, links=links),
-        appendix_file: markdown(appendix, {}, file.parent, links=links),
-        **({figure_file: picture} if picture else {}),
-    }
+    pages, appendix = markdown(report, figures, file, appendix_file.name, links=links)
+    return {file: pages, appendix_file: appendix, **({figure_file: picture} if picture else {})}
 
 
 def render_report_files(report: Report, file: Path, *, links: bool = True) -> dict[Path, str | bytes]:
     """Return the files of a report in HTML, and of a copy in Markdown."""
     pictures = render_report_figures(report)
     return {
-        **render_html_files(report, file, pictures),
+        file: render_report_page(report, pictures),
         **render_markdown_files(report, file.with_suffix(".md"), pictures, links=links),
     }
 

@@ -118,18 +118,22 @@ def select_plotted_replicas(summary: Summary) -> tuple[Summary, ...]:
 
 def _describe_replay(simulation: CauseSimulation | NotSimulated) -> tuple[Block, ...]:
     if isinstance(simulation, NotSimulated):
-        return ()
+        return (Statement(simulation.check.verdict),)
     rows = (
         (LABELS[symptom.verdict], symptom.text, symptom.evidence)
         for symptom in simulation.comparison.symptoms
     )
+    unpriced = " No change is priced." if simulation.check.reproduces is False else ""
     return (
+        Statement(simulation.check.verdict + unpriced, (REPLAY,)),
+        Figure("requests", "The failed requests as measured and as predicted"),
         Figure(
             "replay", "Does the replay match what was observed?", "A gap in an observed row means unknown."
         ),
         Figure("diagrams", "The cluster as observed and as simulated", "A plain component was not observed."),
         *build_table(f"Replayed: {simulation.faults}. {simulation.leaders}", ("verdict", "symptom"), rows),
-        *simulation.comparison.list_unverified(),
+        *map(Statement, simulation.comparison.list_unverified()),
+        *(Statement(note.replace("`", "")) for note in simulation.comparison.list_request_assumptions()),
     )
 
 

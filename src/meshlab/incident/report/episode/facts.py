@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
@@ -12,11 +14,11 @@ from meshlab.incident.detect.formatting import join_names, summarize_names
 from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.episodes.signs import describe_without_episode
 from meshlab.incident.impact.assessment import assess_impact
-from meshlab.incident.impact.service import Impact, format_requests
-from meshlab.incident.rank.scenario import has_spec, has_topology
+from meshlab.incident.impact.service import Impact
+from meshlab.incident.rank.scenario import has_spec
+from meshlab.incident.rank.stated import describe_together
 from meshlab.incident.record import Incident
 from meshlab.incident.report.actions import Action, arrange_actions, list_advice_actions
-from meshlab.incident.report.blocks import REPLAY
 from meshlab.incident.report.episode.details import list_detail_sections, select_plotted_replicas
 from meshlab.incident.report.episode.milestones import (
     find_impact_end,
@@ -26,12 +28,13 @@ from meshlab.incident.report.episode.milestones import (
     list_milestones,
     list_stated_milestones,
 )
-from meshlab.incident.report.episode.probes import list_near_misses, list_observer_caveats
+from meshlab.incident.report.episode.probes import list_observer_caveats
 from meshlab.incident.report.episode.replay import (
     CauseSimulation,
     NotSimulated,
     build_setup,
     find_worst_states,
+    has_stated_cause,
     limit_to_episode,
     simulate_cause,
 )
@@ -55,15 +58,21 @@ from meshlab.incident.report.from_logs.summary import (
     seconds,
     selected,
 )
+from meshlab.incident.report.headline import describe_impact
 from meshlab.incident.report.savings import list_preventive_actions
 from meshlab.incident.report.team_clock import TeamClock
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.model.chains.states import ReplicaState
+from meshlab.simulate.scenario.kinds.interface import format_target
+from meshlab.simulate.scenario.scenario import Fault
 
 MAX_CONSEQUENCES = 3
 MAX_OBJECTS = 6
 LOG_MARGIN_S = 60.0
 SAME_START_S = 30.0
+MAX_HEADLINE_CAUSE = 140
+"""A cause with more characters is left to its own section."""
+_DETERMINER_PATTERN = re.compile(r"(?:The|An?|Both|All|One|Two|Three|Our|No|Some|Every|Each) ")
 
 
 def collect_facts(
@@ -79,13 +88,15 @@ def collect_facts(
     lanes = build_lanes(summary, list(numbered(summary).items()))
     times = Times(summary)
     start, end = period(summary, LOG_MARGIN_S)
-    conclusion = _conclude(summary)
     recording = incident.recorded_timeline
     consequences = _list_consequences(episode, summary)
     milestones = list_milestones(incident, summary, impacts)
     replayed = simulation if isinstance(simulation, CauseSimulation) else None
+    faults: Sequence[Fault] = ()
     if selected(summary).get("statement", {}).get("faults"):
-        milestones += tuple(list_stated_milestones(build_setup(incident, summary)))
+        setup = build_setup(incident, summary)
+        faults = setup.scenario.faults
+        milestones += tuple(list_stated_milestones(setup))
     onset = find_onset(summary, milestones)
     is_stated = "statement" in selected(summary)
     trigger = get_trigger(summary)
@@ -100,8 +111,10 @@ def collect_facts(
             "rejected": selected(summary).get("rejected", []),
             "written": selected(summary).get("written"),
         },
-        outcome=_describe_outcome(summary, impacts),
-        conclusion=conclusion,
+        headline=_make_headline(incident, summary, impacts, faults),
+        is_stated=is_stated,
+        has_confirmed_cause=has_stated_cause(summary),
+        conclusion=_conclude(summary),
         status=(
             *map(Statement, list_zone_warnings(summary)),
             *(() if is_stated else _describe_status(summary, onset, impact_start)),
@@ -113,21 +126,16 @@ def collect_facts(
         impact_end=find_impact_end(summary, impacts),
         clock=clock,
         onset=onset,
+        earliest=assessment.period[0] if assessment.period and (is_stated or recording) else -math.inf,
         milestones=milestones,
         format_time=lambda time: times(format_rfc3339(time)),
         cause_notes=(
             *_describe_cause(summary, consequences),
             *(list_observer_caveats(incident.topology, recording) if recording else ()),
         ),
-        replay_check=simulation.check,
         actions=list_actions(incident, summary, simulation),
         counterfactuals=simulation.tried,
         counterfactual_notes=replayed.counterfactual_notes if replayed else "",
-        lessons=tuple(
-            list_near_misses(incident.topology, recording)
-            if recording
-            else _list_lessons(episode, consequences)
-        ),
         details=list_detail_sections(incident, summary, impacts, simulation, lanes),
         log_rows=tuple(
             row
@@ -154,7 +162,7 @@ def list_actions(
     summary: Summary,
     simulation: CauseSimulation | NotSimulated,
 ) -> tuple[Action, ...]:
-    """Return the advice for the first cause, then the changes that saved downtime in its simulation."""
+    """Return the advice for the first cause, then the changes that saved most of the loss in its replay."""
     trigger = get_trigger(summary)
     written = selected(summary).get("written", {})
     undo = []
@@ -171,24 +179,15 @@ def list_actions(
         preventive += [
             Action("prevent", fault.advice.prevent) for fault in faults if fault and fault.advice.prevent
         ]
-    if isinstance(simulation, CauseSimulation) and not simulation.setup.finding:
-        preventive += [
-            Action("model", f"find what else explains: {text}", "the replay does not", (REPLAY,))
-            for text in simulation.comparison.list_texts("unexplained")[:1]
-        ]
-        slow = (repair for repair in simulation.repairs if repair.observed_s > repair.planned_s)
-        preventive += [Action("model", repair.describe()) for repair in slow]
     return arrange_actions((*undo, *advice, *preventive), written)
 
 
 def _list_suggested_advice(summary: Summary) -> list[Action]:
-    """Return the advice for a ranked cause of high confidence, if stated faults have displaced it."""
+    """Return the advice for a ranked cause of high confidence, if only stated faults have displaced it."""
     episode = selected(summary)
     automatic = episode.get("automatic") or {}
     first = next(iter(automatic.get("causes", ())), None)
-    is_displaced = episode.get("statement", {}).get("faults") and all(
-        "author" in advice for advice in episode["advice"]
-    )
+    is_displaced = episode.get("statement", {}).get("faults") and not has_stated_cause(summary)
     if not (is_displaced and first and first["role"] == "cause" and first["confidence"] == "high"):
         return []
     if any(cause["name"] == first["name"] for cause in episode["rejected"]):
@@ -210,21 +209,21 @@ def _describe_evidence(incident: Incident, summary: Summary) -> str:
     return " · ".join(filter(None, parts))
 
 
-def _conclude(summary: Summary) -> Statement:
-    """Return the first cause in a sentence that includes how certain it is."""
+def _conclude(summary: Summary) -> str:
+    """Return the stated faults, or else the first cause in a sentence that includes how certain it is."""
     if not selected(summary) and (alert := summary.get("alert")):
-        return Statement(f"The cause of the alert {alert['name']} is unknown.")
+        return f"The cause of the alert {alert['name']} is unknown."
     if not selected(summary):
-        return Statement(
-            f"{describe_without_episode(summary)} A fault that logs no warning or error is not ruled out."
-        )
+        return f"{describe_without_episode(summary)} A fault that logs no warning or error is not ruled out."
     if not summary["ranking"]["causes"]:
-        return Statement("The cause is unknown.")
+        return "The cause is unknown."
     cause = summary["ranking"]["causes"][0]
+    if list_confirmed(summary["ranking"]):
+        return f"Stated faults: {cause['name']}. Their cause is not written yet."
     if cause["role"] == "symptom":
-        return Statement(f"The cause is unknown. Main symptom: {cause['name']}.")
+        return f"The cause is unknown. Main symptom: {cause['name']}."
     name = cause["name"] + format_error_suffix(cause)
-    return Statement(f"Most likely cause, not confirmed: {name} ({cause['confidence']} confidence).")
+    return f"Most likely cause, not confirmed: {name} ({cause['confidence']} confidence)."
 
 
 def _make_clock(summary: Summary, milestones: Sequence[Milestone], onset: float | None) -> TeamClock:
@@ -236,62 +235,42 @@ def _make_clock(summary: Summary, milestones: Sequence[Milestone], onset: float 
     return TeamClock.from_summary(summary, start, max([start, *times]))
 
 
-def _describe_outcome(summary: Summary, impacts: Sequence[Impact]) -> str:
-    """Return what users saw, as a clause."""
-    down = [impact.service for impact in impacts if impact.periods]
-    failing = [
-        impact.service
-        for impact in impacts
-        if not impact.periods and (impact.failures or impact.client_failures)
-    ]
-    clauses = []
-    if down:
-        is_write_only = all(span.is_write_only for impact in impacts for span in impact.periods)
-        effect = "rejected writes" if is_write_only else f"{'were' if down[1:] else 'was'} unavailable"
-        clauses.append(f"{summarize_names(down, MAX_OBJECTS)} {effect}")
-    measured = [impact for impact in impacts if impact.requests and not impact.requests.is_estimated]
-    affected = [*down, *failing]
-    counts = {
-        one.service: one.failed_requests
-        for one in measured
-        if one.failed_requests and one.service in affected
-    }
-    if counts:
-        amount = "about" if counts.keys() >= set(affected) else "at least"
-        services = f" to {summarize_names(affected, MAX_OBJECTS)}" if failing else ""
-        count = f"{amount} {format_requests(sum(counts.values()))}"
-        share = "some" if down else _describe_share(impacts, failing)
-        clauses.append(
-            f"{count} requests{services} failed"
-            if share == "some"
-            else f"{share} requests{services} failed, {count} in all"
-        )
-    elif failing:
-        clauses.append(
-            f"{_describe_share(impacts, failing)} requests to {summarize_names(failing, MAX_OBJECTS)} failed"
-        )
-    if clauses:
-        return ", and ".join(clauses)
+def _make_headline(
+    incident: Incident, summary: Summary, impacts: Sequence[Impact], faults: Sequence[Fault]
+) -> str:
+    """Return what users saw, for how long, and then why. A name such as etcd keeps its case."""
+    outcome = describe_impact(impacts)
+    chains = {workload.name for workload in incident.topology.workloads if workload.is_blockchain}
+    if re.split("[ ,]", outcome)[0] in chains:
+        outcome = outcome[0].upper() + outcome[1:]
+    reason = _describe_reason(summary, faults)
+    headline = outcome or _describe_no_outage(summary, impacts)
+    return f"{headline}; {reason}" if 0 < len(reason) <= MAX_HEADLINE_CAUSE else headline
+
+
+def _describe_no_outage(summary: Summary, impacts: Sequence[Impact]) -> str:
     if not summary["files"] and not summary.get("watched"):
-        return "the impact was not measured, because there is no evidence"
-    if all(impact.verdict == "served" for impact in impacts) and impacts:
-        return "all services were available throughout"
+        return "The impact was not measured"
+    if impacts and all(impact.verdict == "served" for impact in impacts):
+        return "All services were available throughout"
     if replicas := list(dict.fromkeys(outage.states[0].replica for outage in list_outages(summary))):
         return f"{summarize_names(replicas, MAX_OBJECTS)} stopped following the chain, but no outage was observed"
-    return "no outage was observed, although the evidence does not rule one out"
+    return "No outage was observed"
 
 
-def _describe_share(impacts: Sequence[Impact], services: Sequence[str]) -> str:
-    """Return the share of the requests that failed during the failures, if it is known for all these services."""
-    percents = []
-    for impact in (impact for impact in impacts if impact.service in services):
-        share = impact.requests and impact.requests.compute_share(
-            [(one.start, one.end) for one in impact.failures]
-        )
-        if not share:
-            return "some"
-        percents.append(round(100 * share))
-    return f"{' to '.join(map(str, sorted({min(percents), max(percents)})))} % of the"
+def _describe_reason(summary: Summary, faults: Sequence[Fault]) -> str:
+    """Return the first sentence of the cause that a person gave, or else the stated faults. A ranking is no reason."""
+    if has_stated_cause(summary):
+        names = join_names(cause["name"] for cause in list_confirmed(summary["ranking"]))
+        sentence = re.split(r"(?<=[.!?])\s+(?=[A-Z])", names)[0].removesuffix(".")
+        return sentence[0].lower() + sentence[1:] if _DETERMINER_PATTERN.match(sentence) else sentence
+    if any(fault.kind != "fail" for fault in faults):
+        return f"as stated, {describe_together(faults)}"
+    if faults:
+        return f"{join_names(dict.fromkeys(map(format_target, faults)))} failed"
+    if not (causes := summary["ranking"]["causes"]):
+        return ""
+    return "the cause is unknown" if causes[0]["role"] == "symptom" else "the cause is not confirmed"
 
 
 def _describe_status(
@@ -385,8 +364,6 @@ def _describe_impact(
             yield Statement("The logs do not show for how long clients were affected.")
         elif not served:
             yield Statement("No outage or sustained client failure was logged, so the downtime is unknown.")
-    elif unknown := [impact.service for impact in impacts if not impact.is_known]:
-        yield Statement(f"Availability unknown: {join_names(unknown)}.")
 
 
 def _describe_failing_objects(summary: Summary) -> Iterator[Statement]:
@@ -429,18 +406,3 @@ def _describe_cause(summary: Summary, consequences: Sequence[IncidentFinding]) -
             shown = consequences[:MAX_CONSEQUENCES]
             rest = f"; and {len(consequences) - len(shown)} more" if len(consequences) > len(shown) else ""
             yield Statement(f"It led to: {'; '.join(brief(finding.text) for finding in shown)}{rest}.")
-
-
-def _list_lessons(incident: Incident, consequences: Sequence[IncidentFinding]) -> Iterator[Statement]:
-    """Yield what went well and any near miss, where the logs show one."""
-    elections = [finding for finding in consequences if finding.kind == "election"]
-    if won := next((election for election in elections if election.end), None):
-        yield Statement(f"What went well: {won.component} elected a new leader.", won.proof[:2])
-    groups = incident.topology.raft_groups if has_topology(incident) else ()
-    tolerates_one = any(group.engine == "etcd" and len(group.voters) - group.quorum == 1 for group in groups)
-    losses = (finding for finding in consequences if (finding.kind, finding.fault) == ("peer-lost", ""))
-    lost = next((finding for finding in losses if finding.end is None), None)
-    elected = next((election for election in elections if election.component == "etcd"), None)
-    if tolerates_one and lost and elected and elected.start[1] >= lost.start[0]:
-        text = "Near miss: after losing one member, etcd needed every remaining voter to elect a leader."
-        yield Statement(text, (*lost.proof[:1], *elected.proof[:1]))

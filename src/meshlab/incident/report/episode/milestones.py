@@ -10,11 +10,20 @@ from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.detect.formatting import join_names
 from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding
 from meshlab.incident.impact.service import Impact
-from meshlab.incident.impact.spans import Source
 from meshlab.incident.rank.scenario import FindingScenario
 from meshlab.incident.rank.stated import describe_together
 from meshlab.incident.record import Incident
-from meshlab.incident.report.facts import DETECTION, RESPONSE, STATED, WRITTEN, Milestone
+from meshlab.incident.report.facts import (
+    DETECTION,
+    GAP,
+    IMPACT,
+    RECOVERY,
+    REPLICA,
+    RESPONSE,
+    STATED,
+    WRITTEN,
+    Milestone,
+)
 from meshlab.incident.report.from_logs.changes import get_trigger
 from meshlab.incident.report.from_logs.replicas import list_outages
 from meshlab.incident.report.from_logs.summary import (
@@ -49,27 +58,15 @@ _ENDINGS = {
 
 def list_milestones(incident: Incident, summary: Summary, impacts: Sequence[Impact]) -> tuple[Milestone, ...]:
     """Return the milestones of the selected episode. Labels that come first are the last to be left out."""
-    outages = list(_list_outage_milestones(impacts))
+    outages = [milestone for impact in impacts for milestone in _list_outage_milestones(impact)]
     # Where a chain fails or recovers with a replica, the chain's entry stands for both.
-    times = {(milestone.label, milestone.time) for milestone in outages}
-    outages += [
-        milestone
-        for milestone in _list_replica_milestones(summary)
-        if (milestone.label, milestone.time) not in times
-    ]
+    times = {milestone.time for milestone in outages}
+    outages += [milestone for milestone in _list_replica_milestones(summary) if milestone.time not in times]
     symptoms = list(_list_symptoms(incident, summary))
     alerts = filter(None, [summary.get("alert")])
-    end = (
-        []
-        if "statement" in selected(summary) or "watched" in summary
-        else _find_end(summary, any(milestone.label == "Recovery" for milestone in outages))
-    )
-    if any(
-        milestone.label == "Recovery" and abs(milestone.time - last.time) < 1
-        for milestone in outages
-        for last in end
-    ):
-        end = []
+    recoveries = [milestone.time for milestone in outages if milestone.label == RECOVERY]
+    recoveries += [outage.recovery.start for outage in list_outages(summary) if outage.recovery]
+    end = [] if "statement" in selected(summary) or "watched" in summary else _find_end(summary, recoveries)
     return (
         *symptoms[:1],
         *outages,
@@ -119,13 +116,13 @@ def find_impact_start(impacts: Sequence[Impact]) -> Milestone | None:
         for impact in impacts
         for failure in impact.client_failures
     ]
-    moments = (Milestone(time, "Impact", "the start of the impact", proof) for time, proof in starts)
+    moments = (Milestone(time, IMPACT, "the start of the impact", proof) for time, proof in starts)
     return min(moments, default=None)
 
 
 def find_impact_end(summary: Summary, impacts: Sequence[Impact]) -> Milestone | None:
     """Return when the last service recovered. Without an impact, it is when the last replica or symptom did."""
-    if any(impact.is_ongoing for impact in impacts):
+    if any(impact.is_end_unknown for impact in impacts):
         return None
     ends = [
         (span.end, span.proof[-1:]) for impact in impacts for span in impact.failures[-1:] if span.is_dated
@@ -136,12 +133,11 @@ def find_impact_end(summary: Summary, impacts: Sequence[Impact]) -> Milestone | 
         for failure in impact.client_failures
     ]
     if ends:
-        has_ended = all(span.has_ended for impact in impacts for span in impact.failures[-1:])
         time, proof = max(ends)
-        return Milestone(time, "Recovery", "the end of the impact", proof) if has_ended else None
+        return Milestone(time, RECOVERY, "the end of the impact", proof)
     if recoveries := [outage.recovery for outage in list_outages(summary)]:
         moments = [
-            Milestone(state.start, "Recovery", "the last replica's recovery", state.evidence)
+            Milestone(state.start, RECOVERY, "the last replica's recovery", state.evidence)
             for state in recoveries
             if state and state.is_dated
         ]
@@ -156,12 +152,16 @@ def find_onset(summary: Summary, milestones: Sequence[Milestone]) -> float | Non
     """Return the Unix time at which the episode or its impact began, whichever is earlier."""
     if "statement" in selected(summary):
         return min(
-            (milestone.time for milestone in milestones if milestone.label in ("Impact", "Cause", STATED)),
+            (
+                milestone.time
+                for milestone in milestones
+                if milestone.label in (IMPACT, REPLICA, "Cause", STATED)
+            ),
             default=None,
         )
     if not (start := seconds(selected(summary).get("from"))):
         return None
-    return min([start, *(milestone.time for milestone in milestones if milestone.label == "Impact")])
+    return min([start, *(milestone.time for milestone in milestones if milestone.label in (IMPACT, REPLICA))])
 
 
 def _list_entries(summary: Summary) -> Iterator[Milestone]:
@@ -283,7 +283,7 @@ def _list_replica_milestones(summary: Summary) -> Iterator[Milestone]:
         outage for outage in list_outages(summary) if outage.states[0].is_dated
     ):
         is_recovering = first.state is ReplicaState.CATCHING_UP and not later and recovery
-        label = "Catch-up" if is_recovering else "Impact"
+        label = "Catch-up" if is_recovering else REPLICA
         yield Milestone(first.start, label, f"{first.replica} was {first.state}", first.evidence)
         for interval in (interval for interval in later[-1:] if interval.state is ReplicaState.CATCHING_UP):
             yield Milestone(
@@ -291,43 +291,51 @@ def _list_replica_milestones(summary: Summary) -> Iterator[Milestone]:
             )
         if recovery:
             text = f"{recovery.replica} followed its chain again"
-            yield Milestone(recovery.start, "Recovery", text, recovery.evidence)
+            yield Milestone(recovery.start, REPLICA, text, recovery.evidence)
 
 
-def _list_outage_milestones(impacts: Sequence[Impact]) -> Iterator[Milestone]:
-    for impact in impacts:
-        dated = [outage for outage in impact.periods if outage.is_dated]
-        if dated and not impact.dependency:
-            first, last = dated[0], dated[-1]
-            if impact.sources != (Source.LOGS,):  # Otherwise the finding has an entry.
-                text = f"{impact.service} became unavailable"
-                yield Milestone(first.start, "Impact", text, first.proof[:1], first.margin_s, first.margin_s)
-            if last.has_ended:
-                text = f"the outage of {impact.service} ended"
-                yield Milestone(last.end, "Recovery", text, last.proof[-1:], last.margin_s, last.margin_s)
-        partial = [span for span in impact.failures if span.state.serving and span.is_dated]
-        # Samples at the edges of an outage fail in part, and are no events of their own.
-        margin_s = 2 * impact.resolution_s
-        if partial and (not dated or partial[0].start < dated[0].start - margin_s):
-            text = f"requests to {impact.service} began to fail"
-            yield Milestone(partial[0].start, "Impact", text, partial[0].proof[:1])
-        if partial and partial[-1].has_ended and (not dated or partial[-1].end > dated[-1].end + margin_s):
-            text = f"requests to {impact.service} succeeded again"
-            yield Milestone(partial[-1].end, "Recovery", text, partial[-1].proof[-1:])
-        if failures := impact.client_failures:
-            failure = min(failures, key=lambda failure: failure["from"])
-            text = f"requests to {impact.service} began to fail"
-            yield Milestone(seconds(failure["from"]), "Impact", text, tuple(failure["proof"][:1]))
+def _list_outage_milestones(impact: Impact) -> Iterator[Milestone]:
+    """Yield both ends of a service's outage, and of the failures before and after it."""
+    name = impact.service
+    began, ended = f"requests to {name} began to fail", f"requests to {name} succeeded again"
+    dated = [outage for outage in impact.periods if outage.is_dated]
+    if dated and not impact.dependency:
+        first, last = dated[0], dated[-1]
+        text = f"{name} began to give stale answers" if first.is_stale else f"{name} became unavailable"
+        yield Milestone(first.start, IMPACT, text, first.proof[:1], first.margin_s, first.margin_s)
+        if last.has_ended:
+            text = f"{name} gave current answers again" if last.is_stale else f"the outage of {name} ended"
+            yield Milestone(last.end, RECOVERY, text, last.proof[-1:], last.margin_s, last.margin_s)
+    partial = [span for span in impact.failures if span.state.serving and span.is_dated]
+    # Samples at the edges of an outage fail in part, and are no events of their own.
+    margin_s = 2 * impact.resolution_s
+    if partial and (not dated or partial[0].start < dated[0].start - margin_s):
+        yield Milestone(partial[0].start, IMPACT, began, partial[0].proof[:1])
+    if partial and partial[-1].has_ended and (not dated or partial[-1].end > dated[-1].end + margin_s):
+        yield Milestone(partial[-1].end, RECOVERY, ended, partial[-1].proof[-1:])
+    if impact.requests and impact.failures and impact.is_end_unknown:
+        text = f"the last evidence that {name} failed requests; the end is unknown"
+        yield Milestone(impact.failures[-1].end, GAP, text, impact.failures[-1].proof[-1:])
+    if failures := impact.client_failures:
+        earliest = min(failures, key=lambda failure: failure["from"])
+        yield Milestone(seconds(earliest["from"]), IMPACT, began, tuple(earliest["proof"][:1]))
+        if not impact.is_end_unknown:
+            latest = max(failures, key=lambda failure: failure["to"])
+            text = f"the last logged request to {name} failed"
+            yield Milestone(seconds(latest["to"]), RECOVERY, text, tuple(latest["proof"][-1:]))
 
 
-def _find_end(summary: Summary, has_recovery: bool) -> list[Milestone]:
+def _find_end(summary: Summary, recoveries: Sequence[float]) -> list[Milestone]:
+    """Return the end of the episode, unless one of the times of `recoveries` stands for it."""
     episode = selected(summary)
     if not episode.get("to") or episode["to"] == episode["from"]:
+        return []
+    end = seconds(episode["to"])
+    if any(abs(time - end) < 1 for time in recoveries):
         return []
     text = {
         True: "the last symptom",
         False: "the incident was still ongoing",
-        None: "the last symptom" if has_recovery else "the last symptom; no recovery was logged",
+        None: "the last symptom" if recoveries else "the last symptom; no recovery was logged",
     }
-    label = "End" if episode["resolved"] else "Status"
-    return [Milestone(seconds(episode["to"]), label, text[episode["resolved"]])]
+    return [Milestone(end, "End" if episode["resolved"] else "Status", text[episode["resolved"]])]

@@ -1,4 +1,4 @@
-"""What the probes of a recording add to a report: state changes, quorum margins, near misses and limits."""
+"""What the probes of a recording add to a report: state changes, quorum margins and limits."""
 
 from __future__ import annotations
 
@@ -49,23 +49,6 @@ def cite_last_failures(observed: Timeline, names: Iterable[str]) -> tuple[str, .
     """Return the first sample of each component's last unhealthy interval."""
     histories = (_list_failures(observed, name) for name in names)
     return cite_first_samples(failures[-1] for failures in histories if failures)
-
-
-def list_near_misses(topology: Topology, recording: Timeline) -> Iterator[Statement]:
-    """Yield what went well and the near misses, unless a quorum was lost."""
-    margins = compute_quorum_margins(topology, recording)
-    if any(margin.spare < 0 for margin in margins):
-        return
-    for margin in margins:
-        failures = _list_failures(recording, margin.group)
-        if margin.spare == 0 and margin.seconds > BLIP_S and failures:
-            evidence = cite_first_samples(failures[:1])
-            if not recording.downtime(margin.group):
-                text = f"What went well: {margin.group} stayed available after losing a voter."
-                yield Statement(text, evidence)
-            duration = humanize_duration(round(margin.seconds))
-            text = f"Near miss: {margin.group} was one failure from losing quorum for {duration}."
-            yield Statement(text, evidence)
 
 
 def _list_failures(observed: Timeline, name: str) -> list[Interval]:

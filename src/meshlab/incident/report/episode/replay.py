@@ -8,10 +8,9 @@ from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Any, NamedTuple
 
-from meshlab.base.reporting.blocks import Statement
 from meshlab.base.units import humanize_duration
 from meshlab.incident.catalogue.table import FAULTS
-from meshlab.incident.detect.changes import CHANGES_COMPONENT
+from meshlab.incident.detect.formatting import join_names
 from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding, get_fault_definition
 from meshlab.incident.episodes.scope import SHARED_CAUSE, in_scope
 from meshlab.incident.impact.assessment import assess_impact
@@ -34,7 +33,7 @@ from meshlab.incident.rank.stated import (
 from meshlab.incident.record import Incident
 from meshlab.incident.report import counterfactuals
 from meshlab.incident.report.blocks import COUNTERFACTUALS, REPLAY
-from meshlab.incident.report.comparison import Comparison, compare
+from meshlab.incident.report.comparison import Comparison, ReplayCheck, compare
 from meshlab.incident.report.from_logs.content import citation
 from meshlab.incident.report.from_logs.summary import (
     CONFIRMED,
@@ -45,14 +44,13 @@ from meshlab.incident.report.from_logs.summary import (
     selected,
 )
 from meshlab.incident.report.probed_states import predict_probed_states
-from meshlab.incident.report.replay_check import ReplayCheck
+from meshlab.incident.report.runs import Conditions
 from meshlab.incident.store.topology import collect_assumptions
 from meshlab.model import State, Topology
 from meshlab.model.health.forks import judge_as_observed
 from meshlab.model.states import pick_worse_state
 from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.run.prediction import Prediction
-from meshlab.simulate.run.run import simulate
 
 MIN_SIMULATED_PROBABILITY = 0.5
 """The lowest probability at which a low-confidence cause is simulated."""
@@ -67,7 +65,10 @@ RECOVERY_S = 300.0
 class CauseSimulation:
     """The replay of a hypothesis: its scenario, its comparison with the evidence, and the counterfactuals."""
 
+    topology: Topology
+    """The cluster as it was on the day of the incident."""
     setup: FindingScenario
+    conditions: Conditions
     comparison: Comparison
     evaluate: Callable[[], tuple[counterfactuals.Counterfactual, ...]]
     repairs: Sequence[Repair]
@@ -77,12 +78,13 @@ class CauseSimulation:
     """The number of values that they cover, as `Cluster.gaps` counts them."""
 
     @cached_property
-    def tried(self) -> tuple[counterfactuals.Counterfactual, ...]:
-        return self.evaluate()
+    def tried(self) -> tuple[counterfactuals.Counterfactual, ...] | None:
+        """The counterfactuals; None if the replay does not match, because they would rest on it."""
+        return None if self.check.reproduces is False else self.evaluate()
 
     def with_counterfactuals(self, added: Sequence[counterfactuals.Counterfactual]) -> CauseSimulation:
         """Return the replay with the results of further designs."""
-        return replace(self, evaluate=lambda: (*added, *self.tried))
+        return replace(self, evaluate=lambda: (*added, *(self.tried or ())))
 
     @property
     def prediction(self) -> Prediction:
@@ -115,10 +117,19 @@ class CauseSimulation:
         )
         return [
             f"Simulated{' as one uninterrupted fault' * bool(self.setup.finding)}: {self.faults}. {self.leaders}",
+            *filter(None, [self.traffic]),
             *([self.check.describe()] if self.check.reproduces is False else []),
             *([NO_USERS_NOTE] if self.lacks_users else []),
             *([derived] if self.assumed else []),
         ]
+
+    @property
+    def traffic(self) -> str:
+        """Which chains are replayed with their measured traffic; empty if none is."""
+        names = join_names(name for name in self.conditions.traffic if name in self.comparison.requests)
+        return (
+            f"The measured traffic of {names} replaces the spec's rate and any stated load." if names else ""
+        )
 
     @property
     def lacks_users(self) -> bool:
@@ -146,7 +157,7 @@ class CauseSimulation:
         seed = f"seed {self.prediction.seed}"
         horizon = humanize_duration(self.setup.scenario.horizon)
         return {
-            REPLAY: f"Simulated for {horizon}: {self.faults}. {self.leaders} "
+            REPLAY: f"Simulated for {horizon}: {self.faults}. {self.leaders} {self.traffic} "
             f"{self.prediction.replicates} replicates, {seed}.",
             COUNTERFACTUALS: f"The same faults ({self.faults}), simulated with and without each change. "
             f"{counterfactuals.REPLICATES} replicates, {seed}.",
@@ -163,7 +174,7 @@ class CauseSimulation:
         return {
             "why_not": None,
             "reproduces_symptoms": self.check.reproduces,
-            "comparison": [statement.text for statement in self.check.details],
+            "comparison": list(self.check.details),
             "assumed": list(self.assumed),
             "faults": list(map(str, scenario.faults)),
             "leaders": dict(scenario.initial),
@@ -184,7 +195,7 @@ class CauseSimulation:
                     "saved_s": dict(zip(("p05", "p50", "p95"), item.saved, strict=True)),
                     "failed_requests_saved": _count_saved_requests(item),
                 }
-                for item in self.tried
+                for item in self.tried or ()
             ],
         }
 
@@ -208,11 +219,11 @@ class NotSimulated:
 
     @property
     def check(self) -> ReplayCheck:
-        return ReplayCheck(None, tuple(map(Statement, self.notes)))
+        return ReplayCheck(None, f"Not simulated: {self.why}.")
 
     @property
     def notes(self) -> list[str]:
-        return [f"Not simulated: {self.why}."]
+        return [self.check.verdict]
 
     def to_dict(self) -> dict[str, Any]:
         return {"why_not": self.why}
@@ -292,25 +303,6 @@ def _create_stated_finding(cause: Summary) -> IncidentFinding | None:
     )
 
 
-def _find_response(incident: Incident, setup: FindingScenario) -> float | None:
-    """Return the time of the first logged change after the fault began, in seconds of the scenario."""
-    began = (
-        setup.finding.start[1]
-        if setup.finding
-        else setup.zero + min((fault.at for fault in setup.scenario.faults), default=0.0)
-    )
-    fault_lines = set(setup.finding.proof if setup.finding else ())
-    # A change that only the probes show, such as a reboot, need not be an operator's.
-    changes = (
-        finding
-        for finding in incident.findings
-        if finding.component == CHANGES_COMPONENT
-        and fault_lines.isdisjoint(finding.proof)
-        and not any(map(incident.is_sample, finding.proof))
-    )
-    return next((sum(change.start) / 2 - setup.zero for change in changes if change.start[0] > began), None)
-
-
 def build_setup(incident: Incident, summary: Summary) -> FindingScenario:
     """Return the scenario of the stated faults, or else that of the first cause.
 
@@ -354,10 +346,10 @@ def judge_on_incident(topology: Topology, incident: Incident, summary: Summary) 
     return judge_as_observed(topology, observed if observed.intervals else incident.timeline)
 
 
-def prepare_simulator(incident: Incident, summary: Summary) -> tuple[Topology, Parameters | None]:
-    """Return the cluster as it was on the day of the incident, and the parameters to simulate it with."""
-    parameters = Parameters.embedded() if incident.about.get("profile") == "embedded" else None
-    return judge_on_incident(incident.topology, incident, summary), parameters
+def has_stated_cause(summary: Summary) -> bool:
+    """Return whether a person wrote or confirmed the cause. Stated faults say what failed, but not why."""
+    statement = selected(summary).get("statement")
+    return bool(statement["has_cause"] if statement else list_confirmed(summary["ranking"]))
 
 
 def simulate_cause(incident: Incident, summary: Summary, seed: int = 0) -> CauseSimulation | NotSimulated:
@@ -373,35 +365,31 @@ def simulate_setup(
     incident: Incident, summary: Summary, setup: FindingScenario, seed: int
 ) -> CauseSimulation:
     """Replay a scenario, and compare it with the evidence. Its counterfactuals are simulated when first needed."""
-    topology, parameters = prepare_simulator(incident, summary)
-    prediction = simulate(
-        topology,
-        setup.scenario,
-        replicates=REPLICATES,
-        seed=seed,
-        parameters=parameters,
-        fail_not_ready=False,
-    )
-    probed = predict_probed_states(topology, setup.scenario, parameters, seed) if incident.samples else []
+    topology = judge_on_incident(incident.topology, incident, summary)
+    parameters = Parameters.embedded() if incident.about.get("profile") == "embedded" else None
     impact = assess_impact(incident, summary)
-    comparison = compare(topology, summary, impact, prediction, setup.zero, probed)
-    comparison = replace(comparison, has_packet_loss=any(fault.loss for fault in setup.scenario.faults))
+    conditions = Conditions(parameters, seed).with_evidence(impact.services, setup.zero)
+    probed = predict_probed_states(topology, setup.scenario, parameters, seed) if incident.samples else []
+    comparison = compare(
+        conditions.run(topology, setup.scenario, REPLICATES), summary, impact, setup.zero, probed
+    )
     evaluate = partial(
         counterfactuals.evaluate,
         topology,
         setup.scenario,
-        parameters,
-        seed=seed,
-        responded=_find_response(limit_to_episode(incident, summary), setup),
+        conditions,
         was_full=counterfactuals.shows_full_disk(incident.rows),
         shared=setup.shared,
+        has_cause=has_stated_cause(summary),
         without_server_errors=[
             one.service for one in impact.services if one.requests and one.requests.lacks_server_errors
         ],
     )
     assumptions = {} if has_spec(incident) else collect_assumptions(topology)
     return CauseSimulation(
+        topology,
         setup,
+        conditions,
         comparison,
         evaluate,
         [] if comparison.check.reproduces is False else _list_repairs(topology, setup),

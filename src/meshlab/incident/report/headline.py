@@ -1,0 +1,87 @@
+"""What the users of a cluster saw, and for how long, in one clause. It has only what the evidence shows."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, NamedTuple
+
+from meshlab.incident.detect.bursts import group_by
+from meshlab.incident.detect.formatting import format_count, join_names, summarize_names
+from meshlab.incident.impact.spans import Source, Span
+
+if TYPE_CHECKING:
+    from meshlab.incident.impact.service import Impact
+
+MAX_CLAUSES = 2
+MAX_NAMES = 3
+_MIN_MINUTES_S = 120.0
+"""A shorter time is given in seconds."""
+
+
+class _Effect(NamedTuple):
+    """What happened to one service. `predicate` is that of a singular subject."""
+
+    predicate: str
+    duration: str
+
+
+def describe_impact(impacts: Iterable[Impact]) -> str:
+    """Return a clause such as ``ethereum failed 22 % of its requests for 11 minutes``; empty if no service failed.
+
+    Services whose requests were measured come first, because they are what users call.
+    """
+    ordered = sorted(impacts, key=lambda impact: impact.requests is None)
+    effects = {impact.service: tuple(_iter_effects(impact)) for impact in ordered}
+    groups = list(group_by((name for name in effects if effects[name]), effects.__getitem__).items())
+    clauses = [_describe_group(names, alike) for alike, names in groups[:MAX_CLAUSES]]
+    if others := [name for _, names in groups[MAX_CLAUSES:] for name in names]:
+        clauses.append(f"{summarize_names(others, MAX_NAMES)} also failed")
+    return ", and ".join(filter(None, (", ".join(clauses[:-1]), *clauses[-1:])))
+
+
+def _describe_group(names: list[str], effects: Iterable[_Effect]) -> str:
+    predicates = join_names(" ".join(filter(None, effect)) for effect in effects)
+    if names[1:]:
+        predicates = predicates.replace("was ", "were ").replace(" its ", " their ")
+    return f"{summarize_names(names, MAX_NAMES)} {predicates}"
+
+
+def _iter_effects(impact: Impact) -> Iterator[_Effect]:
+    """Yield each kind of harm. Samples at the edges of an outage fail in part, and are no harm of their own."""
+    spans_by_kind = group_by(impact.failures, _name_harm)
+    lengths_s = {kind: math.fsum(span.length_s for span in spans) for kind, spans in spans_by_kind.items()}
+    longest = max(lengths_s, key=lengths_s.__getitem__, default="")
+    for kind, spans in spans_by_kind.items():
+        if kind != longest and lengths_s[kind] <= 2 * impact.resolution_s:
+            continue
+        share = impact.requests and impact.requests.compute_share([(span.start, span.end) for span in spans])
+        amount = f"{100 * share:.0f} %" if share else "some"
+        is_logged = any(span.source is Source.LOGS for span in spans)
+        is_bound = is_logged or not all(span.has_ended for span in spans) or impact.has_untimed_failures
+        length_s = min(lengths_s[kind], impact.outage_s) if is_logged else lengths_s[kind]
+        yield _Effect(kind.format(amount), _describe_length(length_s, is_bound))
+    if impact.has_untimed_failures and not impact.failures:
+        yield _Effect("failed some of its requests", "for an unknown time")
+    elif impact.client_failures and not impact.failures:
+        yield _Effect("failed some of its clients", _describe_length(impact.client_failures_s, is_bound=True))
+
+
+def _name_harm(span: Span) -> str:
+    if span.is_stale:
+        return "gave stale answers"
+    if span.is_lost:
+        return "lost {} of its traffic"
+    if span.state.serving:
+        return "failed {} of its probes" if span.source is Source.PROBES else "failed {} of its requests"
+    return "rejected writes" if span.is_write_only else "was unavailable"
+
+
+def _describe_length(length_s: float, is_bound: bool) -> str:
+    """Return ``for 1 hour 5 minutes``. A lower bound is rounded down, and a time under a second is left out."""
+    step_s = 1 if length_s < _MIN_MINUTES_S else 60
+    steps = round(length_s / step_s, 3)
+    count = math.floor(steps) if is_bound else round(steps)
+    parts = {"second": count} if step_s == 1 else {"hour": count // 60, "minute": count % 60}
+    words = " ".join(format_count(number, unit) for unit, number in parts.items() if number)
+    return f"for {'at least ' if is_bound else ''}{words}" if words else ""
