@@ -49,14 +49,15 @@ plan.run.checks()
 #
 # ## Lose a machine
 #
-# A drill cuts the power of an emulated machine, and records the cluster for 75 seconds. First predict the outcome:
+# A drill cuts the power of an emulated machine, and records the cluster for 75 seconds. Meanwhile it sends
+# 10 requests a second to each chain, as its Service routes them. First predict the outcome at your peak:
 
 # %% tags=["varies"]
 machine = [*cluster.control_plane, *cluster.workers][-1].name
 cluster.simulate(fail=machine, duration="2m", replicates=20)
 
 # %% [markdown]
-# The drill should show downtime only where this predicts it. Press the red button to start, and **Heal** afterwards.
+# The drill should fail the same share of its requests. Press the red button to start, and **Heal** afterwards.
 # Use an idle computer: on a busy one, probes time out.
 
 # %% tags=["varies"]
@@ -71,7 +72,7 @@ drill.incident().plot()
 
 # %% [markdown]
 # Read from the left: the first component to change its state points to the cause, and the later ones are its effects.
-# The next notebook sets the measured downtime beside the prediction.
+# The next notebook sets the measured share of failed requests beside the prediction.
 #
 # ## Your turn: plan another change
 #

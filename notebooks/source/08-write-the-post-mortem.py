@@ -19,7 +19,7 @@ incident.outages()
 # %% [markdown]
 # This is what the post-mortem must explain. Failed requests are counted from
 # [probes, error ratios and request counters](../docs/incident-impact.md). Block heights alone show only that a replica
-# followed its chain. A drill records no requests, so only the replay below estimates how many failed.
+# followed its chain. A drill counts the requests that it sent.
 #
 # ## What does the evidence suggest?
 
@@ -46,15 +46,15 @@ counts.nlargest(5).to_frame("records")
 #
 # ## State the incident
 #
-# A [statement](../docs/post-mortem.md#state-the-incident) has the period, the faults and your notes. meshlab proposes
-# a first one:
+# A [statement](../docs/post-mortem.md#state-the-incident) has the period, the faults and your notes. A drill has stated
+# the fault that it injected. For other evidence, meshlab proposes a first statement:
 
 # %% tags=["varies"]
 proposal = incident.statement()
 proposal
 
 # %% [markdown]
-# The next cell accepts the proposal, so the report will call it confirmed. Replace it with what you know:
+# The next cell accepts it. Replace it with what you know:
 #
 # ```python
 # incident = incident.with_period("2026-12-14 10:00", "2026-12-14 11:30", timezone="Europe/Berlin")
@@ -142,6 +142,15 @@ incident.statement().save("../out/statement.yaml")
 incident.report("../out/post-mortem.html", designs)
 
 # %% [markdown]
-# Send `out/post-mortem.html`. Its appendix has the evidence for each claim.
+# Send `out/post-mortem.html`. This one file has the two pages and, below them, the evidence for each claim, including
+# the logs. To send only the two pages, print it as a PDF.
+#
+# ## Was the prediction right?
+
+# %% tags=["varies"]
+print(incident.replay().conclusion)
+
+# %% [markdown]
+# If the two shares are close, you can trust the model with faults of this kind that you have not tried.
 #
 # Next: [replace a dead worker](09-a-bad-day.ipynb).

@@ -220,6 +220,7 @@ def test_a_drill_injects_one_fault_by_role_and_returns_the_recording(tmp_path, m
         written.update(stat_files(write_unfinished_recording(folder)))
 
     monkeypatch.setattr("meshlab.incident.watch.watch", watch)
+    monkeypatch.setattr(Drill, "_replace_traffic", lambda *_: {})
     monkeypatch.setattr(Drill, "_post_fault", lambda _, body: injected.append(body))
     prepared = drill(
         meshlab.reference(),

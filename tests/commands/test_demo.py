@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 
 import pandas as pd
 import pytest
@@ -32,26 +30,21 @@ def test_the_recommended_design_is_shown_and_then_emulated(
     assert "2 tron" in row
 
 
-def make_incident(component: str, *, known: bool) -> Any:
-    causes = pd.DataFrame({"cause": ["it is down"], "components": [component if known else ""]})
-    return SimpleNamespace(causes=lambda: causes, outages=lambda: SimpleNamespace(to_frame=pd.DataFrame))
-
-
 @pytest.mark.parametrize(
-    ("statuses", "suspect", "known", "holds"),
+    ("statuses", "failed_requests", "matches", "holds"),
     [
-        (["passed", "not run"], "worker-3", True, True),
-        (["passed", "failed"], "worker-3", True, False),
-        (["not run"], "worker-3", True, False),
-        ([], "worker-3", True, False),
-        (["passed"], "master-1", True, False),
-        (["passed"], "worker-3", False, False),
+        (["passed", "not run"], 240, True, True),
+        (["passed", "failed"], 240, True, False),
+        (["not run"], 240, True, False),
+        ([], 240, True, False),
+        (["passed"], 700, False, False),
+        (["passed"], None, True, False),
     ],
 )
-def test_it_passes_only_if_verified_and_diagnosed(
-    statuses: list[str], suspect: str, known: bool, holds: bool
+def test_it_passes_only_if_verified_and_as_predicted(
+    statuses: list[str], failed_requests: float | None, matches: bool, holds: bool
 ) -> None:
-    checks = pd.DataFrame({"status": statuses})
-    summary = demo._judge(checks, make_incident(suspect, known=known), "worker-3")
+    replayed = pd.DataFrame({"observed_failed_requests": [failed_requests], "matches": [matches]})
+    summary = demo._judge(pd.DataFrame({"status": statuses}), replayed)
     assert summary["holds"] is holds
     assert len(summary["not_run"]) == statuses.count("not run")

@@ -363,7 +363,11 @@ def test_post_mortem_identifies_killed_machine(cluster: BringUpObservations, scr
     assert find_leaked_secrets(executed) == []
     assert find_leaked_secrets(execute(script, POST_MORTEM, cluster.folder)) == []
     recorded = meshlab.load_incident(cluster=cluster.folder.parent / "cluster.yaml")
-    assert recorded.causes().iloc[0].components == "worker-6"
+    assert [fault["fail"] for fault in recorded.statement().faults] == ["worker-6"]
+    predicted, measured = map(float, re.findall(r"([\d.]+) %", recorded.replay().conclusion))
+    assert measured == pytest.approx(predicted, rel=0.25)
+    verdicts = recorded.outages().to_frame()["verdict"]
+    assert list(verdicts.index[verdicts.isin(["down", "degraded"])]) == ["tron"]
     assert (cluster.folder.parent / "out" / "post-mortem.html").stat().st_size > 50_000
 
 

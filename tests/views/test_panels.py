@@ -587,6 +587,12 @@ def write_incident(folder: Path) -> bytes:
     return (folder / HEADER_FILE).read_bytes()
 
 
+@pytest.fixture
+def without_traffic(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(BreakPanel, "_replace_traffic", lambda *_: {})
+
+
+@pytest.mark.usefixtures("without_traffic")
 def test_new_recording_does_not_overwrite_previous(
     cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -630,6 +636,7 @@ def test_heal_reports_result(
     assert "sealed" in panel._status.value and "meshlab drift" in panel._status.value
 
 
+@pytest.mark.usefixtures("without_traffic")
 def test_link_partition_can_be_injected(
     cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -654,6 +661,7 @@ def test_link_partition_can_be_injected(
     assert injected == [{"fault": "partition", "a": "us-east-1", "b": "dc-1"}]
 
 
+@pytest.mark.usefixtures("without_traffic")
 def test_fault_is_injected_after_baseline_period(
     cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -663,11 +671,13 @@ def test_fault_is_injected_after_baseline_period(
 
     def watch(*_: object, baseline_s: float, progress: Any, **__: object) -> None:
         assert baseline_s == panel.baseline_s
+        with pytest.raises(MeshlabError, match="heal the cluster when it has finished"):
+            panel.heal()
         for now in (*range(int(baseline_s)), *range(75)):
             progress(float(now), 75.0, "")
 
     monkeypatch.setattr("meshlab.incident.watch.watch", watch)
-    panel._run_recording(tmp_path, panel.fault)
+    panel.record()
     assert injected == [panel.baseline_s]
 
 

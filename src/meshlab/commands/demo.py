@@ -1,6 +1,6 @@
 """The end-to-end demo: choose a design, bring it up on the emulator, break it and write the post-mortem.
 
-The demo passes if the bring-up is verified and the powered-off machine is ranked as the most likely cause.
+The demo passes if the bring-up is verified and the drill fails about the predicted share of its requests.
 """
 
 from __future__ import annotations
@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, Any, cast
 from meshlab.api.loading import load
 from meshlab.base.environment.extras import require_posix
 from meshlab.base.folders import write_folder
-from meshlab.base.messages.warning_note import WarningNote
 from meshlab.model import MeshlabError
 
 if TYPE_CHECKING:
@@ -31,8 +30,8 @@ if TYPE_CHECKING:
     from meshlab.api.cluster import Cluster
     from meshlab.api.incidents.incident import Incident
 
-RECORDING = "45s"
-"""The drill's length, of which the first 10 s precede the fault."""
+RECORDING = "75s"
+"""The drill's length, of which the first 10 s precede the fault. Kubernetes needs about 50 s to notice it."""
 REPORTED_FILES = ("report.html", "incident.html", "topology.png", "timeline.png", "summary.json")
 
 LogCallback = Callable[[str], None]
@@ -92,6 +91,7 @@ def run(
 
     # These imports take seconds on their first use, so they follow the first result.
     from meshlab.emulate import lifecycle
+    from meshlab.emulate.traffic import REQUESTS_PER_SECOND
     from meshlab.live.target import state_root
 
     state_dir = state_root() / "demo"
@@ -105,17 +105,22 @@ def run(
             live = design.emulate(state_dir=state_dir)
         with timer.time_phase("bring-up", "Bringing up the design"):
             checks = _bring_up(live, log_detail, status)
-        with timer.time_phase("incident", f"Recording for {RECORDING}, while {machine} loses power"):
+        text = f"Sending {REQUESTS_PER_SECOND} requests a second for {RECORDING}, while {machine} loses power"
+        with timer.time_phase("incident", text):
             incident = live.drill(machine=machine, folder=output / "incident", duration=RECORDING).run()
     finally:
         with timer.time_phase("down", "Removing the emulated cluster"):
             lifecycle.down(state_dir)
-    with timer.time_phase("explain", "Writing the post-mortem from the recording alone"):
+    with timer.time_phase("explain", "Writing the post-mortem"):
         incident.report(output / "report.html", overwrite=overwrite)
         incident.report(output / "report.md", overwrite=overwrite)
         figures |= _render_incident(incident)
+        replay = incident.replay()
     summary = {
-        **_judge(checks, incident, machine),
+        **_judge(checks, replay.to_frame()),
+        "killed": machine,
+        "conclusion": replay.conclusion,
+        "services": json.loads(incident.outages().to_frame().to_json(orient="index")),
         "findings": dict(Counter(finding.severity for finding in review)),
         "seconds": {**timer.durations_s, "total": timer.total_s},
         "files": [str(output / name) for name in REPORTED_FILES],
@@ -127,11 +132,12 @@ def run(
         "",
         f"Design:      {choice}.",
         f"Bring-up:    {_describe_checks(checks)}.",
-        f"Post-mortem: {incident.title}. {incident.outages().title}.",
-        *([] if summary["holds"] else _explain_failure(incident, machine)),
+        f"Post-mortem: {output / 'report.html'}",
+        "Next:        `meshlab init my-cluster --from hardened` starts a project.",
         "",
-        f"The demo {'passed' if summary['holds'] else 'failed'} in {timer.total_s:.0f} s. "
-        f"Open {output / 'report.html'}, or start a project with `meshlab init my-cluster --from hardened`.",
+        f"The demo {'passed' if summary['holds'] else 'failed'} in {timer.total_s:.0f} s."
+        + ("" if summary["as_predicted"] else " If this host was busy, run it again when it is idle."),
+        f"{machine} lost power. {replay.conclusion}",
     ]
     return DemoResult(summary["holds"], "\n".join(lines), summary)
 
@@ -200,33 +206,18 @@ def _is_verified(checks: pd.DataFrame) -> bool:
     return "passed" in statuses and "failed" not in statuses
 
 
-def _is_diagnosed(incident: Incident, machine: str) -> bool:
-    return machine in incident.causes().iloc[0]["components"].split(", ")
-
-
-def _judge(checks: pd.DataFrame, incident: Incident, machine: str) -> dict[str, Any]:
-    """Return the summary's verdict, with what it rests on."""
+def _judge(checks: pd.DataFrame, replayed: pd.DataFrame) -> dict[str, Any]:
+    """Return the summary's verdict, with what it rests on. `replayed` is the frame of the drill's replay."""
+    counted = replayed.dropna(subset=["observed_failed_requests"])
+    is_as_predicted = not counted.empty and bool(counted["matches"].fillna(False).all())
     return {
-        "holds": _is_verified(checks) and _is_diagnosed(incident, machine),
+        "holds": _is_verified(checks) and is_as_predicted,
         "verified": _is_verified(checks),
         "not_run": list(checks.index[checks["status"] == "not run"]),
-        "killed": machine,
-        "most_likely_cause": incident.causes().iloc[0]["cause"],
-        "services": json.loads(incident.outages().to_frame().to_json(orient="index")),
+        "as_predicted": is_as_predicted,
     }
 
 
 def _describe_checks(checks: pd.DataFrame) -> str:
     counts = ", ".join(f"{count} {status}" for status, count in Counter(checks["status"]).items())
     return f"{'Verified' if _is_verified(checks) else 'Not verified'} on the emulator (checks: {counts or 'none'})"
-
-
-def _explain_failure(incident: Incident, machine: str) -> list[str]:
-    """Return the recording's warnings: an overloaded host starves the emulated machines and hides the fault."""
-    if _is_diagnosed(incident, machine):
-        return []
-    warnings = [f"Note: {note}" for note in incident.notes if isinstance(note, WarningNote)]
-    return [
-        f"The true cause was {machine}. If this host was busy, run the demo again when it is idle.",
-        *warnings,
-    ]

@@ -27,6 +27,7 @@ from meshlab.emulate.pods.kms_seal import describe_seal
 from meshlab.emulate.pods.pod_spec import is_openbao
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.binaries import MissingBinary
+from meshlab.emulate.traffic import Callers, DrillTraffic
 from meshlab.live.target import acquire_supervisor_lock
 from meshlab.model import MeshlabError
 from meshlab.model.spec import load
@@ -56,6 +57,7 @@ class Supervisor:
             load(spec), state, private=private, api_faults=fault_seed, omni=omni, install_cni=install_cni
         )
         self.faults = ClusterFaultInjector(self.cluster)
+        self._traffic = DrillTraffic(self.cluster, ())
         self._stop_requested = asyncio.Event()
         self._token = secrets.token_urlsafe(24)
 
@@ -108,6 +110,7 @@ class Supervisor:
         application = web.Application(middlewares=[self._create_auth_middleware()])
         application.router.add_get("/status", self._handle_status)
         application.router.add_post("/fault", self._handle_fault)
+        application.router.add_post("/traffic", self._handle_traffic)
         application.router.add_post("/down", self._handle_down)
         runner = web.AppRunner(application, access_log=None, shutdown_timeout=2.0)
         await runner.setup()
@@ -155,6 +158,16 @@ class Supervisor:
             raise MeshlabError("the fault request must be a JSON object")
         text = await self.faults.inject(payload)
         return web.json_response({"text": text, "faults": self.faults.status()})
+
+    async def _handle_traffic(self, request: web.Request) -> web.StreamResponse:
+        """Replace the requests of a drill with those of the given ``callers``, and return the earlier counters."""
+        from aiohttp import web
+
+        all_callers = [Callers(**fields) for fields in (await request.json())["callers"]]
+        earlier, self._traffic = self._traffic, DrillTraffic(self.cluster, all_callers)
+        counters = await earlier.stop()
+        await self._traffic.start()
+        return web.json_response(counters)
 
     async def _handle_down(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web

@@ -31,6 +31,8 @@ BASELINE_TIMEOUT_S = 30.0
 UNHEALTHY_BASELINE_NOTE = (
     "Some probes timed out before the fault was injected; the observer's host may have been overloaded."
 )
+EndCallback = Callable[[float, float], None]
+"""Takes the start and the end of a recording, in Unix seconds."""
 
 
 class _UnhealthyBaselineError(Exception):
@@ -52,6 +54,7 @@ def watch(
     allow_unreachable: bool = False,
     baseline_s: float = 0.0,
     progress: Progress | None = None,
+    on_end: EndCallback | None = None,
 ) -> Incident:
     """Record the cluster on a target and save the incident in `folder`.
 
@@ -99,6 +102,7 @@ def watch(
             extra_sources=extra_sources,
             baseline_s=baseline_s,
             progress=progress,
+            on_end=on_end,
         )
 
 
@@ -116,6 +120,7 @@ def record_cluster(
     extra_sources: LiveSources | None = None,
     baseline_s: float = 0.0,
     progress: Progress | None = None,
+    on_end: EndCallback | None = None,
 ) -> Incident:
     """Record a cluster over open connections, collect the logs of reachable machines and save the incident.
 
@@ -133,6 +138,8 @@ def record_cluster(
         Metadata to store with the incident.
     extra_sources
         The sources of the AWS and Omni audit logs and of meshlab's journal.
+    on_end
+        Called when the probes have stopped. It can add evidence or a statement to the folder.
     """
     with lock_recording_folder(folder):
         begin_recording(folder, connections.topology, name or folder.name, dict(about or {}))
@@ -145,6 +152,9 @@ def record_cluster(
             baseline_s=baseline_s,
             progress=progress,
         )
+        if on_end:
+            samples = observer.samples()
+            on_end(samples.epoch, samples.epoch + samples.horizon)
         missing = _collect_logs(connections, observer, folder / LOGS_FOLDER, extra_sources) if gather else ()
         not_collected = (*connections.notes, *missing)
         notes = " ".join(filter(None, (notes, baseline_note)))

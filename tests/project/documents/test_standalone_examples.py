@@ -64,7 +64,7 @@ def test_demo():
     demo, _ = read_example("make demo")  # the other command runs this test suite
     run(demo, *MAKE_OPTIONS)
     summary = json.loads(Path("out/summary.json").read_text())
-    assert summary["holds"] and summary["killed"] in summary["most_likely_cause"]["components"]
+    assert summary["holds"] and summary["services"]["tron"]["failed_requests"] > 0
     assert {"verified", "not_run", "findings", "services", "seconds"} <= summary.keys()
     assert all(Path(file).stat().st_size for file in [*summary["files"], "out/report.md"])
 

@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 
 
 class Drill(BreakPanel):
-    """A prepared fault. Display it and press its button, or call `run`. The fault lasts until `heal`."""
+    """A prepared fault. Display it and press its button, or call `run`. The fault lasts until `heal`.
+
+    The recording has a statement of that fault, and counts 10 requests a second to each chain.
+    """
 
     def run(self) -> Incident:
         """Start a new recording, inject the fault and return the incident. An interrupt ends the recording early.

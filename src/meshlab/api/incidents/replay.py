@@ -17,6 +17,7 @@ from meshlab.incident.edits.statement import parse_clock_time
 from meshlab.incident.impact.service import Impact
 from meshlab.incident.report.comparison import LABELS
 from meshlab.incident.report.episode.replay import NO_USERS_NOTE, CauseSimulation
+from meshlab.incident.report.failed_shares import describe_failed_shares, list_failed_shares
 from meshlab.incident.report.runs import count_unserved
 from meshlab.model import InputError, Topology
 from meshlab.model.topology import UnknownComponent
@@ -39,6 +40,11 @@ class IncidentReplay(Result):
     def matches(self) -> bool | None:
         """Whether it explains every symptom and predicts none that did not happen; None without symptoms."""
         return self._simulation.check.reproduces
+
+    @property
+    def conclusion(self) -> str:
+        """One sentence with the share of each chain's requests that fails in the replay, and the measured share."""
+        return describe_failed_shares(list_failed_shares(self._comparison))
 
     @property
     def _answer(self) -> str:

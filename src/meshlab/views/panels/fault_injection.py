@@ -3,14 +3,21 @@
 from __future__ import annotations
 
 import json
+import math
 import threading
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import asdict
+from datetime import UTC, datetime
 from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.base.units import humanize_duration
+from meshlab.incident.collect.files.store import LOGS_FOLDER, STATEMENT_FILE
+from meshlab.incident.edits.model import EpisodeEdits
+from meshlab.incident.edits.statement import dump_statement
 from meshlab.incident.record import HEADER_FILE, TIMELINE_FILE
 from meshlab.model import MeshlabError, Timeline, Topology
 from meshlab.views.panels.components.fault_options import FaultOption, list_fault_options
@@ -21,14 +28,20 @@ from meshlab.views.state_badges import render_image, render_png, render_status
 if TYPE_CHECKING:
     import ipywidgets as widgets
 
+    from meshlab.emulate.traffic import Callers
     from meshlab.live.target import Target
 
 BASELINE_S, RECORDING_S = 10.0, 75.0
 """Recording time before the fault, and in total."""
+REQUESTS_FILE = "requests.json"
+_MAX_DRAIN_S = 600.0
+"""How long the last requests may take, with all their retries."""
 
 
 class BreakPanel(Panel):
     """Inject a fault into the emulated cluster and record the incident.
+
+    Meanwhile it sends requests to each chain. The recording has their counters, and a statement of the fault.
 
     Each recording gets its own directory and is never deleted. The panel shows the latest one. ``fault_options`` holds
     the selectable faults, and ``fault`` the selected one.
@@ -71,7 +84,7 @@ class BreakPanel(Panel):
         self.baseline_s = baseline_s
         self._first_folder = Path(folder)
         self._elapsed_s = 0.0
-        self._injected = False
+        self._injected_at: float | None = None
         self._unresponsive = self._message = self._error = ""
         self._worker: threading.Thread | None = None
 
@@ -117,7 +130,7 @@ class BreakPanel(Panel):
             return
         self._error = self._message = ""
         self._elapsed_s = 0.0
-        self._injected = False
+        self._injected_at = None
         worker = threading.Thread(
             target=self._run_recording,
             args=(self._get_next_folder(), self.fault),
@@ -137,7 +150,7 @@ class BreakPanel(Panel):
                 raise MeshlabError("a recording is already in progress: wait for it to finish")
             self._error = self._message = ""
             self._elapsed_s = 0.0
-            self._injected = False
+            self._injected_at = None
             self._worker, folder = threading.current_thread(), self._get_next_folder()
         try:
             self._run_recording(folder, self.fault, progress)
@@ -164,7 +177,9 @@ class BreakPanel(Panel):
 
     @synchronized
     def heal(self) -> None:
-        """Remove all injected faults and power the machine back on."""
+        """Remove all injected faults and power the machine back on. That is refused during a recording."""
+        if self.watching:
+            raise MeshlabError("a recording is in progress: heal the cluster when it has finished")
         self._error = ""
         self._message = f"● {self._post_fault({'fault': 'heal'})}"
         if self._machine_needs_unseal:
@@ -207,32 +222,58 @@ class BreakPanel(Panel):
     def _run_recording(
         self, folder: Path, fault: FaultOption, report: Callable[[int, int], None] | None = None
     ) -> None:
+        from meshlab.emulate.traffic import list_callers, use_new_connections
         from meshlab.incident.watch import watch
 
         def progress(now: float, end: float, unresponsive: str) -> None:
             self._elapsed_s = now
             self._unresponsive = unresponsive
-            if now >= self.baseline_s and not self._injected:
-                self._injected = True
+            if now >= self.baseline_s and self._injected_at is None:
+                self._injected_at = time.time()
                 self._post_fault(dict(fault.body))
             if report:
                 report(int(now), int(end))
             self._refresh()
 
         try:
+            self._replace_traffic(list_callers(self.topology))
             watch(
-                self.topology,
+                use_new_connections(self.topology),
                 self.target,
                 folder,
                 seconds=self.seconds,
                 baseline_s=self.baseline_s,
                 progress=progress,
+                on_end=lambda start, end: self._save_drill(folder, fault, start, end),
             )
             self._elapsed_s = self.seconds
         except (MeshlabError, OSError) as error:
             self._error = str(error)
+            with suppress(MeshlabError):
+                self._replace_traffic(())
         self._worker = None
         self._refresh()
+
+    def _save_drill(self, folder: Path, fault: FaultOption, start: float, end: float) -> None:
+        """Add the counted requests to a recording, and state the fault if it was injected."""
+        counters = self._replace_traffic(())
+        if counters["data"]["result"]:
+            (folder / LOGS_FOLDER).mkdir(exist_ok=True)
+            (folder / LOGS_FOLDER / REQUESTS_FILE).write_text(json.dumps(counters), encoding="utf-8")
+        if self._injected_at and self._injected_at < math.floor(end):
+            first, last, at = (
+                datetime.fromtimestamp(time_s, UTC).isoformat()
+                for time_s in (math.ceil(start), math.floor(end), math.floor(self._injected_at))
+            )
+            statement = EpisodeEdits(first, last, is_stated=True, faults=({"at": at, **fault.entry},))
+            (folder / STATEMENT_FILE).write_text(dump_statement(statement), encoding="utf-8")
+
+    def _replace_traffic(self, all_callers: Sequence[Callers]) -> dict[str, Any]:
+        """Send the requests of these callers from now on. Return the counters of the earlier ones."""
+        from meshlab.emulate.control import SupervisorClient
+
+        body = {"callers": list(map(asdict, all_callers))}
+        return SupervisorClient.load(self.target.directory).call("/traffic", body, _MAX_DRAIN_S)
 
     def _post_fault(self, body: dict[str, Any]) -> str:
         from meshlab.emulate.control import SupervisorClient
@@ -244,7 +285,7 @@ class BreakPanel(Panel):
         if self._error:
             return f"✖ {self._error}"
         if self.watching:
-            phase = self.fault.status_label if self._injected else "no fault injected yet"
+            phase = self.fault.status_label if self._injected_at else "no fault injected yet"
             unresponsive = f"; unresponsive: {self._unresponsive}" if self._unresponsive else ""
             elapsed, total = map(humanize_duration, (round(self._elapsed_s), self.seconds))
             return f"▶ recording, {elapsed} of {total}: {phase}{unresponsive}"
@@ -284,17 +325,17 @@ class BreakPanel(Panel):
         self._button = widgets.Button(
             description=self._get_button_label(), icon="bolt", button_style="danger", layout=auto_width
         )
-        heal_button = widgets.Button(
+        self._heal_button = widgets.Button(
             description="Heal", icon="medkit", tooltip="remove all injected faults", layout=auto_width
         )
         self._button.on_click(lambda _: self._run_action(self.start))
-        heal_button.on_click(lambda _: self._run_action(self.heal))
+        self._heal_button.on_click(lambda _: self._run_action(self.heal))
         self._bar = widgets.FloatProgress(
             max=self.seconds, description="watched", layout=widgets.Layout(width="98%")
         )
         self._status = widgets.HTML()
         buttons = widgets.HBox(
-            [self._choice, self._button, heal_button], layout=widgets.Layout(flex_flow="row wrap")
+            [self._choice, self._button, self._heal_button], layout=widgets.Layout(flex_flow="row wrap")
         )
         return [buttons, self._bar, self._status]
 
@@ -313,7 +354,7 @@ class BreakPanel(Panel):
     def _refresh(self) -> None:
         if self._container is None:
             return
-        self._choice.disabled = self._button.disabled = self.watching
+        self._choice.disabled = self._button.disabled = self._heal_button.disabled = self.watching
         self._button.description = self._get_button_label()
         self._button.tooltip = (
             f"record the emulated cluster for {humanize_duration(self.seconds)};"

@@ -97,19 +97,22 @@ def test_failed_write_is_an_outage(cluster):
     assert timeline.downtime("kubernetes-api") == pytest.approx(3.0, abs=0.6)
 
 
-def test_observer_delay_is_discounted(cluster):
+@pytest.mark.parametrize(("late_s", "load"), [(0.4, 1.0), (0.0, 9.5)])
+def test_observer_delay_is_discounted(cluster, late_s, load):
     def write(t: float) -> ProbeResponse:
         return ("answered", {}, 0.7 if 10 <= t < 10.5 else 0.02)
 
     writes = sample_probe("kubernetes-api", "kubernetes-api", 30, write)
     assert find_slow_writes(samples_to_timeline(merge_samples(writes, end=30.0), cluster))
     overload = [
-        ProbeSample("observer", "observer", 10.1, 10.5, "answered", {"late_s": 0.4, "load": 9.5, "cores": 2})
+        ProbeSample(
+            "observer", "observer", 10.1, 10.5, "answered", {"late_s": late_s, "load": load, "cores": 2}
+        )
     ]
     timeline = samples_to_timeline(merge_samples(writes, overload, end=30.0), cluster)
     assert not find_slow_writes(timeline)
     (note,) = [note for note in timeline.notes if "busy" in note]
-    assert all(value in note for value in ("9.5", "2 CPUs", "400 ms"))
+    assert all(value in note for value in (f"{load:g}", "2 CPUs", "400 ms" if late_s else "busy"))
 
 
 def test_no_interval_ends_after_the_watch(cluster):

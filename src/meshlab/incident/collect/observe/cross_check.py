@@ -14,7 +14,12 @@ from statistics import median
 from typing import NamedTuple
 
 from meshlab.incident.collect.observe.parts import TIMEOUT_THRESHOLD_S
-from meshlab.incident.collect.observe.readings import SLOW_WRITE_S, TOO_SLOW_KEY, list_probed_replicas
+from meshlab.incident.collect.observe.readings import (
+    BUSY_WINDOW_S,
+    SLOW_WRITE_S,
+    TOO_SLOW_KEY,
+    list_probed_replicas,
+)
 from meshlab.incident.collect.observe.samples import ProbeSample, WatchSamples
 from meshlab.model import Topology
 
@@ -31,8 +36,6 @@ OMNI_WINDOW_S = 5.0
 """The window around a request in which Omni's latency is measured (an estimate)."""
 STALL_S, BUSY_STALL_S = 8.0, 20.0
 """The longest stall of the observer or its network, and of one whose computer is overloaded (estimates)."""
-BUSY_WINDOW_S = 10.0
-"""The observer counts as overloaded this long before and after it has reported that."""
 
 
 def cross_check_samples(samples: WatchSamples, topology: Topology) -> WatchSamples:

@@ -20,6 +20,9 @@ from meshlab.model import State, Topology, Workload
 SLOW_WRITE_S = 1.0
 """A write that takes longer counts as slow. A shorter probe interval lowers this threshold."""
 
+BUSY_WINDOW_S = 10.0
+"""The observer counts as overloaded this long before and after it has reported that."""
+
 ETCD_STALL_S = 3.0
 """An etcd member is stalled if only its peers' logs grow for this long."""
 
@@ -202,13 +205,13 @@ def build_write_marks(
     slow_write_s
         The latency above which a write is slow.
     overload_samples
-        Delays of the observing machine. Those that overlap a write raise its threshold.
+        Reports that the observing machine was overloaded. Its delays and its load raise a write's threshold.
     """
     marks: list[ProbeMark[State]] = []
     for sample in samples:
         if not sample.answered:
             marks += build_marks([sample], _classify_failed_write)
-        elif sample.latency > slow_write_s + _sum_observer_delays(sample, overload_samples):
+        elif sample.latency > _find_slow_threshold_s(sample, slow_write_s, overload_samples):
             reason = f"a write waited {humanize_duration(sample.latency)} for its answer"
             marks.append(ProbeMark(sample.sent_at, sample.received_at, State.DEGRADED, sample, reason))
             marks.append(
@@ -230,9 +233,16 @@ def _classify_failed_write(sample: ProbeSample) -> tuple[State, str]:
     )
 
 
-def _sum_observer_delays(sample: ProbeSample, overload_samples: Sequence[ProbeSample]) -> float:
-    """Return the observing machine's total delay during a request, in seconds."""
-    return sum(
+def _find_slow_threshold_s(
+    sample: ProbeSample, slow_write_s: float, overload_samples: Sequence[ProbeSample]
+) -> float:
+    """Return the latency from which a write is slow. With five tasks a CPU, it takes five times as long."""
+    loads_per_cpu = (
+        overload.answer.get("load", 0.0) / overload.answer.get("cores", 1)
+        for overload in overload_samples
+        if abs(overload.received_at - sample.sent_at) <= BUSY_WINDOW_S
+    )
+    return slow_write_s * max([1.0, *loads_per_cpu]) + sum(
         get_observer_delay(overload)
         for overload in overload_samples
         if overload.sent_at < sample.received_at and sample.sent_at < overload.received_at

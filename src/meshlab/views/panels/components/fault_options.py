@@ -14,12 +14,13 @@ ADDED_LATENCY_S, PACKET_LOSS = 0.2, 0.02
 
 @dataclass(frozen=True)
 class FaultOption:
-    """A selectable fault: its labels and the request body for the emulator's control API."""
+    """A selectable fault: its labels, the request `body` for the emulator, and the `entry` of a statement."""
 
     title: str
     button_label: str
     status_label: str
     body: Mapping[str, object] = field(hash=False)
+    entry: Mapping[str, object] = field(hash=False)
 
 
 def list_fault_options(topology: Topology, machine_name: str) -> tuple[FaultOption, ...]:
@@ -37,12 +38,14 @@ def list_fault_options(topology: Topology, machine_name: str) -> tuple[FaultOpti
             f"power off {machine_name}",
             f"{machine_name} is powered off",
             {"fault": "fail", "component": machine_name},
+            {"fail": machine_name},
         ),
         FaultOption(
             f"{machine_name} restarts",
             f"restart {machine_name}",
             f"{machine_name} was restarted",
             {"fault": "restart", "component": machine_name},
+            {"restart": machine_name},
         ),
     ]
     slowdown = f"{humanize_duration(ADDED_LATENCY_S)} slower"
@@ -57,12 +60,14 @@ def list_fault_options(topology: Topology, machine_name: str) -> tuple[FaultOpti
                 f"cut {link_name}",
                 f"{link_name} is cut",
                 {"fault": "partition"} | endpoints,
+                {"partition": [[link.a], [link.b]]},
             ),
             FaultOption(
                 f"link {link_name} gets {slowdown}, with {PACKET_LOSS:.0%} packet loss",
                 f"slow {link_name}",
                 f"{link_name} is {slowdown}",
                 {"fault": "degrade", "latency": ADDED_LATENCY_S, "loss": PACKET_LOSS} | endpoints,
+                {"degrade": [link.a, link.b], "latency": f"{ADDED_LATENCY_S}s", "loss": f"{PACKET_LOSS:.0%}"},
             ),
         ]
     return tuple(options)
