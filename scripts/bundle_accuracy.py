@@ -36,7 +36,7 @@ from typing import Any, NamedTuple
 
 import yaml
 
-from meshlab.commands.incidents.overview import render_overview
+from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.pipeline import analyse_files
 
@@ -338,7 +338,7 @@ def score(case: Case, report: Mapping[str, Any]) -> tuple[bool, bool | None]:
     top_cause: Mapping[str, Any] = next(iter(report["ranking"]["causes"]), {})
     quote = (top_cause.get("quote") or {}).get("text", "")
     is_correct = top_cause.get("kind") in case.kinds if case.kinds else bool(re.search(case.decisive, quote))
-    return is_correct, _has_decisive_line(case, render_overview(report))
+    return is_correct, _has_decisive_line(case, format_diagnosis(report))
 
 
 def _has_decisive_line(case: Case, output: str) -> bool | None:

@@ -691,7 +691,7 @@ throttled:
 resource-use-grows:
   title: '{component} uses far more resources than before'
   kind: overload
-  role: intermediate
+  role: symptom
   severity: major
   subject: pod
   leads-to: [slow, timeout, unhealthy, oom-kill]
@@ -708,7 +708,7 @@ resource-use-grows:
 service-degrades:
   title: '{component} is slower or less reliable than before'
   kind: slow
-  role: intermediate
+  role: symptom
   severity: major
   subject: pod
   leads-to: [timeout, unhealthy]

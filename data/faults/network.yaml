@@ -70,7 +70,6 @@ slow-way:
     never: 'do not restart its clients: they are only waiting'
   injection:
     effect: delay worker-1 us-east-1 200ms
-    limitation: detection needs Prometheus, which the emulated cluster lacks
 
 no-way-out:
   title: '{component} has no network route'

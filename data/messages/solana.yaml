@@ -56,6 +56,7 @@ validator:
   - ['', '', '^Searching for an RPC (?P<sync_phase>service)']
   - ['', '', '^Waiting to adopt entrypoint (?P<sync_phase>shred version)']
   - ['', '', '^downloaded (?P<sync_done>\d+) (?P<sync_phase>bytes) ']
+  - ['', '', '^rebuilt (?P<sync_phase>storages) for (?P<sync_done>\d+)/']
   - ['', '', '^processing (?P<sync_phase>ledger): slot=(?P<sync_done>\d+)']
   - ['', '', '^bank frozen: (?P<slot>\d+)']
   - ['', '', '^ledger processed in (?P<took>.*?)\. root slot is (?P<slot>\d+)']

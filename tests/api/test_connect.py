@@ -262,4 +262,4 @@ def test_triage_uses_metrics_and_reports_failed_queries(api_server, monkeypatch)
     monkeypatch.setattr(Prometheus, "query_range", query_range)
     cluster = meshlab.connect(api_server.reader, prometheus=False)
     page = cluster.triage(prometheus="http://prometheus.invalid")._repr_html_()
-    assert "ledger uses far more resources" in page and "too many samples" in page
+    assert "ledger" in page and "cause unknown" in page and "too many samples" in page

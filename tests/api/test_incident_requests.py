@@ -12,9 +12,10 @@ from itertools import accumulate
 import pytest
 
 import meshlab
-from meshlab.commands.incidents.overview import render_overview
-from meshlab.incident.impact.assessment import add_stated_requests, assess_impact
+from meshlab.commands.incidents.printing import format_diagnosis
+from meshlab.incident.impact.assessment import assess_impact
 from meshlab.incident.impact.service import BUDGET_S
+from meshlab.incident.report.from_logs.user_impact import apply_stated_impact
 from meshlab.model import InputError
 from support.chain_designs import add_replica
 from support.hosted import LARGE, add_candidate, build_hosted_cluster
@@ -122,7 +123,7 @@ def test_failed_requests_are_measured_while_the_replicas_follow(load, columns, s
 
 
 def test_triage_shows_the_failed_requests(load):
-    assert f"{FAILED:,}" in render_overview(load(HEIGHTS | COUNTERS)._summary)
+    assert f"{FAILED:,}" in format_diagnosis(load(HEIGHTS | COUNTERS)._summary)
 
 
 def test_heights_alone_leave_the_failed_requests_unknown(load):
@@ -404,9 +405,9 @@ def test_traffic_that_never_arrives_is_an_outage(load, rate, probes, lost):
 
 def test_screen_shows_stated_series_and_does_not_call_their_file_unread(load):
     incident = load({"calls": lambda _: 100, "errors": errors}, BOTH)
-    summary = add_stated_requests(incident._stored_incident, incident._summary)
+    summary = apply_stated_impact(incident._stored_incident, incident._summary)
     assert incident._summary["unread"] and not summary["unread"]
-    assert f"{FAILED:,}" in render_overview(summary)
+    assert f"{FAILED:,}" in format_diagnosis(summary)
 
 
 def test_gap_in_the_heights_does_not_refute_a_lost_replica(load):
@@ -441,3 +442,10 @@ def test_replay_of_packet_loss_names_an_assumed_timeout(load, cluster):
 def test_proxy_is_tried_only_against_errors_that_it_repeats(load, columns, statement, is_tried):
     changes = load(columns, statement).with_faults([ERRORS]).counterfactuals()
     assert any("proxy" in change for change in changes.recommended) is is_tried
+
+
+def test_headline_names_the_measured_failures(load, cluster, tmp_path) -> None:
+    """Only the proxy's counters are known, so there is an impact and no cause."""
+    load(COUNTERS)
+    title = meshlab.load_incident(tmp_path / "grafana.csv", cluster).title
+    assert title == "ethereum failed 20 % of its requests for 1 hour. Cause unknown."

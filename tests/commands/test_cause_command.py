@@ -9,6 +9,7 @@ import pytest
 from command_line import CliResult
 
 from fakes.failing_clients import APISERVER_LOG, write_api_outage
+from meshlab import load_incident
 from meshlab.incident.pipeline import analyse_files
 
 Cli = Callable[..., CliResult]
@@ -43,7 +44,8 @@ def test_edits_apply_until_reset(meshlab: Cli, folder: str, tmp_path: Path) -> N
     assert meshlab("incident", "cause", folder, "--reset", "--json").document == automatic
 
 
-def test_ranks_refer_to_the_listing(meshlab: Cli, folder: str) -> None:
+def test_ranks_refer_to_the_listing(meshlab: Cli, tmp_path: Path) -> None:
+    folder = str(load_incident("slow-disk").save(tmp_path / "night"))
     second = meshlab("incident", "cause", folder, "--json").document["causes"][1]["cause"]
     edited = meshlab("incident", "cause", folder, "--reject", "1", "--confirm", "2", "--json").document
     assert (edited["causes"][0]["cause"], edited["causes"][0]["confidence"]) == (second, "confirmed")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -223,19 +222,11 @@ def test_incident_output_is_short_and_leads_with_cause(
     result = meshlab("incident", str(raw_recording), "--spec", REFERENCE)
     assert result.returncode == 0, result.stderr
     assert result.stderr == ""
-    first, *rest = result.stdout.splitlines()
-    assert re.match(r"most likely cause: master-1 lost \((more than )?9\d %; indistinguishable from: ", first)
-    text = "\n".join(rest)
-    assert "vault: unavailable for 8 s" in text and "; expected " in text
-    assert "now: bring back or replace master-1" in text
-    assert "100.0%" not in text and "ruled out: --all" in text
-    assert len(rest) < 30
-    full_output = meshlab("incident", str(raw_recording), "--all").stdout
-    assert (
-        "ruled out: --all" not in full_output
-        and "less than 1 %" in full_output
-        and "\nruled out\n" in full_output
-    )
+    text = " ".join(result.stdout.split())
+    assert text.startswith("vault was unavailable for 8 seconds") and "Ongoing: master-1 is down" in text
+    assert "restore power or connectivity to master-1" in text
+    assert len(result.stdout.splitlines()) <= 25
+    assert "the probes show it" in " ".join(meshlab("incident", str(raw_recording), "--all").stdout.split())
 
 
 def test_observe_records_until_interrupted_by_default(

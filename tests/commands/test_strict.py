@@ -314,9 +314,9 @@ def test_snapshot_is_saved_but_does_not_pass_with_a_denied_read(meshlab, tmp_pat
     ("ongoing", "unread", "code"), [(False, [], 0), (True, [], 1), (None, [], 3), (False, [{"path": "a"}], 3)]
 )
 def test_triage_judges_the_end_of_the_evidence(read_codes, monkeypatch, ongoing, unread, code):
-    summary = {"ongoing": ongoing, "unread": unread}
-    monkeypatch.setattr("meshlab.incident.pipeline.load_summary", lambda _: summary)
-    monkeypatch.setattr("meshlab.commands.incidents.screen.build_document", dict)
+    summary = {"ongoing": ongoing, "unread": unread, "episode": None}
+    monkeypatch.setattr("meshlab.incident.loading.open_incident", lambda *_, **__: (None, summary))
+    monkeypatch.setattr("meshlab.commands.incidents.printing.build_document", dict)
     assert read_codes("triage", ".") == (0, code)
 
 

@@ -36,13 +36,11 @@ def test_triage_reports_findings_and_missing_evidence(
     meshlab: Callable[..., CliResult], saved_logs: Path
 ) -> None:
     output = meshlab("triage", str(saved_logs), "--verbose").stdout
-    lines = {line[:12].strip(): line[12:] for line in output.splitlines() if line[:1].strip()}
-    assert list(lines)[1:4] == ["state", "episode", "causes"]
+    lines = {line[:8].strip(): line[9:] for line in output.splitlines() if line[:1].strip()}
     assert "10:00:02" in lines["episode"] and "cp-2" in lines["causes"]
     assert "cp-1, cp-2" in lines["members"] and "leader: cp-2" in lines["members"]
     assert any("vault-1 sealed" in line and "10:01:03" in line for line in output.splitlines())
-    assert lines["no logs for"] == "cp-1"
-    assert lines["missing"].startswith("riddle.txt: 1 of 1 ")
+    assert "no logs for cp-1" in output and "riddle.txt: 1 of 1 " in output
 
 
 def test_triage_removes_temporary_files(

@@ -65,7 +65,6 @@ class _SimulatedResponder:
             ("api-server", self._control_plane, self._probe_api_server),
             ("vault", self._topology.raft_group("vault").voters, self._probe_vault),
             ("kubernetes-api", ["kubernetes-api"], self._probe_api_write),
-            ("nodes", ["kubernetes-api"], self._probe_nodes),
             ("management", ["management"], self._probe_omni),
         )
         probes = [(kind, name, partial(respond, name)) for kind, names, respond in handlers for name in names]
@@ -186,14 +185,6 @@ class _SimulatedResponder:
     def _is_api_readable(self, time: float) -> bool:
         return self._get_state("kubernetes-api", time).serving or bool(self._get_active_targets("fill", time))
 
-    def _probe_nodes(self, _: str, time: float) -> ProbeResponse:
-        names = [
-            machine.name
-            for machine in self._topology.machines
-            if self._get_state(f"Node object of {machine.name}", time) is State.UP
-        ]
-        return ("answered", {"nodes": names}, 0.02) if self._is_api_readable(time) else NO_PATH
-
     def _probe_omni(self, name: str, time: float) -> ProbeResponse:
         return ("answered", {}, 0.02) if self._get_state(name, time).serving else TIMED_OUT
 
@@ -226,5 +217,5 @@ class _SimulatedResponder:
             "syncing": state is State.SYNCING,
             "height": self._progress_counters[chain.name],
         }
-        response |= {"waited_s": latency_s, "block_s": CHAINS[chain.role].block_interval}
+        response |= {"block_s": CHAINS[chain.role].block_interval}
         return self._get_pod_failure(machine, state, time) or ("answered", response, latency_s)

@@ -104,6 +104,10 @@ def get_top_cause(summary: dict[str, Any]) -> dict[str, Any]:
     return summary["ranking"]["causes"][0]
 
 
+def get_decisive_line(summary: dict[str, Any]) -> str:
+    return summary["episodes"][summary["episode"]]["unexplained_lines"][0]["raw"]
+
+
 def test_old_fault_is_resolved_and_quoted(triage: Triage) -> None:
     stall = make_slow_syncs(12 * HOUR)
     summary = triage({"nodes.json": make_nodes(), "etcd-cp-1.log": make_routine_log() + stall})
@@ -161,7 +165,7 @@ def test_unknown_error_at_end_of_log_stays_open(triage: Triage) -> None:
             "ledger.log": error,
         }
     )
-    assert (summary["ongoing"], get_top_cause(summary)["quote"]["text"]) == (None, error[0][1])
+    assert (summary["ongoing"], get_decisive_line(summary)) == (None, error[0][1])
 
 
 def test_episode_lists_only_recent_changes(triage: Triage) -> None:
@@ -221,8 +225,8 @@ def test_new_and_surging_errors_form_episodes(triage: Triage) -> None:
         {"web.log": log + make_zap_lines(range(END, END + 90, 10), "error", "ledger checksum differs")}
     )
     assert [entry["anomalies"][0]["reason"] for entry in summary["episodes"]] == ["surging", "new"]
-    assert (get_top_cause(summary)["role"], get_top_cause(summary)["confidence"]) == ("unclassified", "low")
-    assert "ledger checksum differs" in get_top_cause(summary)["quote"]["text"]
+    assert summary["ranking"]["causes"] == [] and "cause unknown" in summary["headline"]
+    assert "ledger checksum differs" in get_decisive_line(summary)
 
 
 @pytest.mark.parametrize(("minutes", "ongoing"), [(5, None), (300, False)])

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from meshlab.commands.incidents.overview import render_overview
+from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.episodes.signs import find_failure_sign
 from support.chain_evidence import load_files
 
@@ -142,7 +142,7 @@ def test_one_invalid_row_of_a_series_is_skipped_and_named(row, tmp_path):
     incident = load_heights(tmp_path, [*HEIGHTS, row])
     assert [one["state"] for one in incident._summary["replicas"][0]["intervals"]] == ["following", "stalled"]
     assert list_skipped_lines(incident) == [22]
-    assert "line 22" in " ".join(render_overview(incident._summary).split())
+    assert "line 22" in " ".join(format_diagnosis(incident._summary).split())
 
 
 def test_ambiguous_dates_are_not_guessed(tmp_path):
@@ -181,7 +181,7 @@ WEAK_EVIDENCE = {
 def test_the_headline_does_not_deny_a_failure(name, tmp_path):
     incident = load_files(tmp_path, {"node.log": WEAK_EVIDENCE[name]})
     assert "No known failure" not in incident.title
-    assert "none found" not in render_overview(incident._summary)
+    assert "none found" not in format_diagnosis(incident._summary)
 
 
 @pytest.mark.parametrize(
@@ -191,4 +191,4 @@ def test_the_headline_does_not_deny_a_failure(name, tmp_path):
 def test_the_header_of_a_table_is_no_log_line(header, tmp_path):
     incident = load_files(tmp_path, {"geth.log": f"{header}\n{START}"})
     assert not incident._summary["episodes"] and not incident._summary["unexplained"]
-    assert header not in render_overview(incident._summary)
+    assert header not in format_diagnosis(incident._summary)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from fakes.probe_samples import write_leader_failure
-from meshlab.commands.incidents.screen import render_screen
+from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.pipeline import SUMMARY_FILE, analyse_files, load_summary, read_incident
 from meshlab.incident.record import SAMPLES_FILE, Incident, begin_recording
 from meshlab.incident.store.events import iter_events
@@ -112,5 +112,5 @@ def test_clock_contradiction_cites_both_lines(tmp_path: Path) -> None:
     result = analyse_files(sorted(tmp_path.glob("*.log")), tmp_path / "incident")
     message = result.summary["contradictions"][0]
     assert "etcd-cp-1.log:1" in message and "etcd-cp-1.log:2" in message
-    assert "contradicts" in render_screen(result.summary)
+    assert "contradicts" in format_diagnosis(result.summary, verbose=True)
     assert "contradicts" in render_markdown(build_log_report(result.incident, result.summary))

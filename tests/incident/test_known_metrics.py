@@ -111,7 +111,14 @@ CASES = {
 @pytest.mark.parametrize(("all_series", "fault", "ongoing"), CASES.values(), ids=CASES)
 def test_series_is_judged_by_its_row_of_the_table(tmp_path, all_series, fault, ongoing):
     summary = triage(tmp_path, all_series)
-    assert [cause["fault"] for cause in summary["ranking"]["causes"]] == ([fault] if fault else [])
+    causes = [cause["fault"] for cause in summary["ranking"]["causes"]]
+    if fault in ("service-degrades", "activity-changes"):  # A shift is evidence, and no cause.
+        assert (causes, [finding["fault"] or finding["kind"] for finding in summary["findings"]]) == (
+            [],
+            [fault],
+        )
+    else:
+        assert causes == ([fault] if fault else [])
     assert bool(summary["ongoing"]) == bool(ongoing)
 
 

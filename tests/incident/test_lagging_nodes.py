@@ -115,7 +115,7 @@ def test_stall_is_named_and_has_no_recovery(prefix, message, fault, tmp_path):
 @pytest.mark.parametrize(("name", "is_reth"), [("app.log", False), ("reth.log", True)])
 def test_shared_log_format_names_no_program(name, is_reth, tmp_path):
     incident = load(tmp_path, name, "%Y-%m-%dT%H:%M:%S.000000Z ERROR ", ["order rejected"] * 3)
-    assert ("reth" in get_cause(incident)["name"]) is is_reth
+    assert ("reth" in set(incident.logs()["program"].dropna())) is is_reth
 
 
 def test_quote_includes_a_multiline_value(tmp_path):
@@ -123,7 +123,7 @@ def test_quote_includes_a_multiline_value(tmp_path):
         "core: failed to get raft challenge: leader_addr=a\n  error=\n  | Code: 500\n  | \n  | * not active"
     )
     incident = load(tmp_path, "vault-2.log", "%Y-%m-%dT%H:%M:%S.000Z [ERROR] ", [message] * 3)
-    assert get_cause(incident)["quote"]["text"].endswith("not active")
+    assert incident.causes().loc[1, "quote"].endswith("not active")
 
 
 def test_quote_of_a_metric_is_its_own_series(tmp_path):

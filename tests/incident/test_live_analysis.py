@@ -96,7 +96,7 @@ def test_a_large_outage_fits_the_terminal(cluster: Topology, monkeypatch: pytest
 
 def test_screen_shows_age_and_unresponsive_machines(cluster: Topology) -> None:
     shown = render_screen(compute_status(record_leader_failure(), cluster), 42.0, "machine of master-1")
-    assert "analysed 12 s ago" in shown and "no response machine of master-1" in shown
+    assert "analysed 12 s ago" in shown and "silent   machine of master-1" in shown
     assert "no results yet" in render_screen(None, 1.0, "")
     assert "analysis stopped" in render_screen(None, 1.0, "", has_stopped=True)
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import meshlab
-from meshlab.commands.incidents.overview import render_overview
+from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.current_state import read_final_state
 from meshlab.incident.parse.parsers.chains.ethereum import PARSER
 from meshlab.incident.parse.parsers.interface import LogRecord
@@ -224,7 +224,7 @@ def test_screen_has_each_replica_and_what_a_stalled_one_repeats(tmp_path):
     (digest,) = incident._summary["failing_logs"]
     lines = [(line["place"], line["count"], line["is_last"]) for line in digest["lines"]]
     assert lines == [("ethereum-0.log:30", 10, False), ("ethereum-0.log:31", 1, True)]
-    screen = render_overview(incident._summary)
+    screen = format_diagnosis(incident._summary)
     assert "ethereum-0-0 on worker-2: stalled since 09:03:48, height 519" in screen
     assert "ethereum-1-0 on worker-5: following since 09:00:00, height 539" in screen
     assert all(
@@ -235,7 +235,7 @@ def test_screen_has_each_replica_and_what_a_stalled_one_repeats(tmp_path):
 def test_screen_has_the_retries_of_a_replica_that_never_starts(tmp_path):
     line = "[2026-09-14T09:0{}:00.000000000Z INFO  agave_validator::bootstrap] No snapshots available\n"
     incident, _, _ = triage(tmp_path, {"agave-0.log": "".join(map(line.format, range(9)))})
-    assert "No snapshots available" in render_overview(incident._summary)
+    assert "No snapshots available" in format_diagnosis(incident._summary)
 
 
 def test_quote_of_a_bad_block_has_its_error(tmp_path):
@@ -324,3 +324,20 @@ def test_block_during_a_shutdown_is_no_recovery(tmp_path):
     log = write_geth(20, *stop) + "INFO [09-14|09:03:51.000] Imported new chain segment number=520\n"
     log += "INFO [09-14|09:03:52.000] Blockchain stopped\n"
     assert list(triage(tmp_path, {"geth-0.log": log})[0].replicas()["state"]) == ["following", "down"]
+
+
+@pytest.mark.parametrize(("last_run_blocks", "ongoing"), [(4, None), (40, False)])
+def test_recurring_outage_is_not_over_before_the_next_is_due(tmp_path, last_run_blocks, ongoing):
+    """The replica follows its chain for three minutes, and then stalls for a minute and a half."""
+    # The last 8 of each 23 blocks are imported together, just before the next one.
+    times = [
+        12 * n if n % 23 < 15 or n > 92 else 276 * (n // 23 + 1) + n % 23 - 23
+        for n in range(92 + last_run_blocks)
+    ]
+    log = "".join(
+        f"INFO [{START + timedelta(seconds=time):%m-%d|%H:%M:%S}.000] Imported new potential chain segment"
+        f" number={500 + n}\n"
+        for n, time in enumerate(times)
+    )
+    incident, states, _ = triage(tmp_path, {"geth.log": log})
+    assert (states, incident.ongoing) == ({"ethereum": "following"}, ongoing)

@@ -47,31 +47,28 @@ def triage(tmp_path, files):
 
 
 @pytest.mark.parametrize(
-    ("text", "fault", "ongoing", "words"),
+    ("text", "words"),
     [
         (
             build_series("container_memory_working_set_bytes", step(2**27, 2**31), pod="api-0"),
-            "resource-use-grows",
-            None,
             "128 MiB to 2 GiB",
         ),
-        (
-            build_series("widgets", step(10, 500), pod="api-0"),
-            "activity-changes",
-            None,
-            "500 starting at 03:15:00Z",
-        ),
-        (build_log(step("flushed in 20ms", "flushed in 4.5s")), "activity-changes", None, "20 ms to 4.5 s"),
-        (build_log(step("batch stored", "lease is held")), "progress-stops", None, "lease is held"),
-        (build_log(f"applied index={min(n, 30) * 50}" for n in range(60)), "progress-stops", None, "index"),
+        (build_series("widgets", step(10, 500), pod="api-0"), "500 starting at 03:15:00Z"),
+        (build_log(step("flushed in 20ms", "flushed in 4.5s")), "20 ms to 4.5 s"),
+        (build_log(step("batch stored", "lease is held")), "lease is held"),
+        (build_log(f"applied index={min(n, 30) * 50}" for n in range(60)), "index"),
+        (build_log(["batch stored"] * 30), "batch stored"),
     ],
-    ids=["memory", "unknown metric", "log field", "message stops", "counter stops"],
+    ids=["memory", "unknown metric", "log field", "message stops", "counter stops", "log stops"],
 )
-def test_shift_of_a_ready_pod_is_reported(tmp_path, text, fault, ongoing, words):
-    is_ongoing, (cause,) = triage(tmp_path, {"api-0.log": text, "pods.txt": PODS})
-    assert (is_ongoing, cause["fault"], cause["components"]) == (ongoing, fault, ["api-0"])
-    assert cause["confidence"] != "high"
-    assert words in cause["quote"]["text"]
+def test_shift_of_a_ready_pod_is_evidence_and_no_cause(tmp_path, text, words):
+    for name, content in {"api-0.log": text, "other.log": build_log(["tick"] * 60), "pods.txt": PODS}.items():
+        (tmp_path / name).write_text(content)
+    incident = meshlab.load_incident(tmp_path)
+    assert incident.title.endswith("Possibly ongoing, cause unknown: no rule explains the evidence.")
+    first = incident.causes().loc[1]
+    assert (incident.ongoing, first["kind"]) == (None, "unknown")
+    assert words in first["quote"] and words in " ".join(repr(incident).split())
 
 
 def test_noise_and_finished_start_up_raise_no_alarm(tmp_path):
@@ -88,6 +85,7 @@ def test_noise_and_finished_start_up_raise_no_alarm(tmp_path):
         "range.json": "".join(series),
     }
     assert triage(tmp_path, files)[1] == []
+    assert meshlab.load_incident(tmp_path / "incident").episodes().empty
 
 
 def test_failing_object_ranks_above_a_shift(tmp_path):
@@ -96,21 +94,6 @@ def test_failing_object_ranks_above_a_shift(tmp_path):
         "range.json": build_series("container_cpu_of_limit", step(0.1, 1.0), pod="api-0"),
     }
     assert "db-0" in triage(tmp_path, files)[1][0]["object"]
-
-
-@pytest.mark.parametrize(("slow_servers", "origin"), [("", "web"), ("a", "a"), ("abc", "web")])
-def test_latency_is_traced_along_calls(tmp_path, slow_servers, origin):
-    text = build_series("http_request_duration_seconds:mean", step(0.05, 9), service="web")
-    for server in "abc":
-        text += build_series(
-            "http_request_duration_seconds:mean",
-            step(0.05, 2 if server in slow_servers else 0.05),
-            service=server,
-        )
-        text += build_series(
-            "traces_service_graph_request_way_seconds", step(0, 0), client="web", server=server
-        )
-    assert triage(tmp_path, {"range.json": text})[1][0]["components"] == [origin]
 
 
 @pytest.mark.parametrize(
@@ -144,14 +127,6 @@ def test_notebook_and_report_plot_the_series(tmp_path):
         assert "data:image/png" in page and "from 50 ms to 9 s" in page and "<u>" not in page
 
 
-@pytest.mark.parametrize(("lines", "faults"), [(30, ["progress-stops"]), (59, [])])
-def test_silent_log_of_a_ready_pod_is_only_a_suspicion(tmp_path, lines, faults):
-    logs = {"api-0.log": build_log(["batch stored"] * lines), "other.log": build_log(["tick"] * 60)}
-    ongoing, causes = triage(tmp_path, {**logs, "pods.txt": PODS})
-    assert not ongoing
-    assert [cause["fault"] for cause in causes] == faults
-
-
 def test_large_response_is_split_without_losing_series(monkeypatch):
     monkeypatch.setattr(responses, "LINE_BYTES", 2000)
     series = [json.loads(build_series("a", step(1, n), path=']]},{"metric":')) for n in range(20)]
@@ -160,3 +135,11 @@ def test_large_response_is_split_without_losing_series(monkeypatch):
     lines = b"".join(responses.split_response(chunks, chunks[0])).splitlines()
     assert len(lines) > 5
     assert [one for line in lines for one in json.loads(line)["data"]["result"]] == series
+
+
+def test_series_at_a_known_limit_is_a_cause(tmp_path):
+    files = {
+        "pods.txt": PODS,
+        "range.json": build_series("container_cpu_of_limit", step(0.1, 1.0), pod="api-0"),
+    }
+    assert [cause["fault"] for cause in triage(tmp_path, files)[1]] == ["throttled"]

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 import pytest
 
 import meshlab
-from meshlab.commands.incidents.overview import render_overview
+from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.impact.assessment import assess_impact
 from meshlab.incident.impact.service import BUDGET_S, Impact
 from meshlab.incident.impact.spans import Source, Span, merge_spans
@@ -195,7 +195,7 @@ def test_a_file_that_gave_nothing_is_named(text, tmp_path):
     }
     incident = load_files(tmp_path, files)
     assert incident.replicas().empty
-    assert all(name in render_overview(incident._summary) for name in ("export.csv", "readme.rst"))
+    assert all(name in format_diagnosis(incident._summary) for name in ("export.csv", "readme.rst"))
 
 
 @pytest.mark.parametrize(
@@ -314,7 +314,7 @@ def test_an_export_without_a_zone_is_named_if_the_statement_is_in_local_time(zon
     period = (f"2026-12-14T10:00{zone}", f"2026-12-14T11:00{zone}")
     incident = state(tmp_path, {"vault.csv": table}, [], period)
     assert any("timezone='-07:00'" in note for note in incident.notes) is is_warned
-    assert ("--zone" in render_overview(incident._summary, "")) is is_warned
+    assert ("--zone" in format_diagnosis(incident._summary)) is is_warned
 
 
 def test_a_leader_in_the_metrics_does_not_contradict_rejected_writes():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from meshlab.commands.incidents.screen import render_screen
+from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.pipeline import analyse_files
 
 TIMESTAMP_TEMPLATE = "2026-05-02T03:00:{:02}.000Z"
@@ -31,9 +31,9 @@ def test_errors_differing_only_in_numbers_are_grouped(tmp_path: Path) -> None:
     assert (first["text"], first["count"], first["proof"]) == ("loaf 1 is cold", 8, ["oven.log:2"])
     assert (second["severity"], second["text"]) == ("warning", "the door is open")
     assert summary["ranking"]["none_of_these"] > summary["ranking"]["nothing_failed"]
-    assert "loaf 1 is cold" in " ".join(render_screen(summary).split()) and "oven.log:2" in render_screen(
-        summary
-    )
+    assert "loaf 1 is cold" in " ".join(
+        format_diagnosis(summary, verbose=True).split()
+    ) and "oven.log:2" in format_diagnosis(summary, verbose=True)
 
 
 def test_lines_cited_by_findings_are_excluded(tmp_path: Path) -> None:

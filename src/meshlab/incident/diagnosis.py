@@ -26,7 +26,7 @@ from meshlab.incident.episodes.baseline import GAP_S, Baseline, Burst
 from meshlab.incident.episodes.grouping import NOTABLE, Episode, uncited
 from meshlab.incident.episodes.probed import add_probed_signals
 from meshlab.incident.episodes.progress import refute_by_progress
-from meshlab.incident.episodes.selection import MAX_ERRORS
+from meshlab.incident.episodes.selection import MAX_ERRORS, UNKNOWN_CAUSE
 from meshlab.incident.episodes.signals import RETRY_S, Signal, midpoint, signals
 from meshlab.incident.graph.alerts import FORECAST_COMMANDS, Alert
 from meshlab.incident.graph.focus import Focus
@@ -321,6 +321,7 @@ class _DiagnosisWriter:
             if (change := self._findings[index]).component == CHANGES_COMPONENT
         ]
         spans = self._baseline.spans
+        symptoms = [signal.finding.text for signal in members if signal.finding and not signal.lacks_rule]
         return {
             "from": format_rfc3339(episode.start),
             "to": format_rfc3339(max(end, episode.last)),
@@ -329,7 +330,7 @@ class _DiagnosisWriter:
             "failing": any(hypothesis.root for hypothesis in hypotheses),
             "resolved": status.resolved,
             "resolution": status.resolution,
-            "title": causes[0]["name"] if causes else self._findings[min(indexes)].text,
+            "title": causes[0]["name"] if causes else next(iter(symptoms), UNKNOWN_CAUSE),
             "severity": round(episode.severity, 2),
             "notable": episode.severity >= NOTABLE or status.confirmed,
             "components": sorted(
@@ -339,6 +340,7 @@ class _DiagnosisWriter:
                 {signal.file for signal in members if signal.truncated and spans[signal.file].wrapped}
             ),
             "causes": causes,
+            "unexplained_lines": self._cite_unexplained(ranking.unexplained),
             "none_of_these": ranking.none_of_these,
             "nothing_failed": ranking.nothing_failed,
             **self._serialize_advice(hypotheses),
@@ -406,17 +408,14 @@ class _DiagnosisWriter:
         lead = cause.lead
         findings = [signal.finding for signal in cause.signals if signal.finding]
         effects = [signal.finding for signal in cause.explains if signal.finding]
-        kind = findings[0].kind if findings else "unknown"
+        kind = findings[0].kind
         components = list(
             dict.fromkeys(name for signal in cause.signals for name in signal.component.split("--"))
         )
-        if lead.burst:
-            locations = [lead.burst.place]
-        else:
-            locations = [location for finding in (*findings, *effects) for location in finding.proof]
+        locations = [location for finding in (*findings, *effects) for location in finding.proof]
         locations[1:] = (location for location in locations[1:] if location not in self._metric_places)
         if locations and (fatal := self._logs.find_later_fatal_line(locations[0])):
-            locations.insert(0 if lead.burst else 1, fatal)
+            locations.insert(1, fatal)
         chain = dict.fromkeys((finding.kind, finding.component) for finding in effects)
         pods = [str(finding.details["pod"]) for finding in findings if finding.details.get("pod")]
         if lead.fault and lead.fault.subject == "vault":
@@ -437,7 +436,7 @@ class _DiagnosisWriter:
             "at": format_rfc3339(
                 min((signal.start for signal in cause.signals if signal.dated), default=math.nan)
             ),
-            "text": lead.burst.template.example if lead.burst else findings[0].text,
+            "text": findings[0].text,
             "quote": self._cite_line(locations[0], "text") if locations else None,
             "findings": [self.finding_indexes[id(finding)] for finding in findings],
             "chain": [
@@ -457,9 +456,9 @@ class _DiagnosisWriter:
                 if other is not cause and abs(other.probability - cause.probability) < 0.1 * cause.probability
             ],
         }
-        if findings and not document["at"] and "time_of_day" in findings[0].details:
+        if not document["at"] and "time_of_day" in findings[0].details:
             document["time_of_day"] = findings[0].details["time_of_day"]
-        if findings and locations and locations[0] in self._metric_places:
+        if locations and locations[0] in self._metric_places:
             # One line holds every series of a response, so only the finding tells which one it means.
             quotes = [
                 serialize_citation(finding.proof[0], finding.text)
@@ -472,6 +471,19 @@ class _DiagnosisWriter:
         if lead.finding and lead.finding.shifts:
             document |= self._serialize_shifts(lead.finding)
         return document | self._serialize_root(cause, cause.root, document) if cause.root else document
+
+    def _cite_unexplained(self, unexplained: Sequence[Signal]) -> list[Json]:
+        """Return a line for each error or shift. A later fatal line of the first one's log precedes them."""
+        lines = []
+        for signal in unexplained[:MAX_LINES]:
+            place = signal.places[0]
+            if signal.finding:
+                lines.append({**serialize_citation(place, signal.finding.text), "raw": signal.finding.text})
+            elif not lines and (fatal := self._logs.find_later_fatal_line(place)):
+                lines += [self._cite_line(fatal, "raw"), self._cite_line(place, "raw")]
+            else:
+                lines.append(self._cite_line(place, "raw"))
+        return lines
 
     def _serialize_shifts(self, finding: IncidentFinding) -> Json:
         """Return the keys of a cause whose evidence is series. Log lines follow as examples."""
@@ -578,9 +590,7 @@ def describe_cause(cause: Hypothesis) -> str:
 
 def _describe_fault(cause: Hypothesis) -> str:
     lead = cause.lead
-    if lead.fault is None:
-        source = " on ".join(dict.fromkeys(filter(None, (lead.program, lead.component)))) or lead.file
-        return f"unclassified errors from {source}"
+    assert lead.fault is not None
     other_component_count = len({signal.component for signal in cause.signals}) - 1
     program = lead.finding.details.get("program", "") if lead.finding else ""
     title = lead.fault.describe(lead.component, program)

@@ -70,7 +70,6 @@ from meshlab.incident.graph.interface import ObjectDiagnosis
 from meshlab.incident.graph.logs import LogIndex, LogStore
 from meshlab.incident.graph.objects import ObjectIndex
 from meshlab.incident.graph.subjects import Subjects
-from meshlab.incident.impact.assessment import add_stated_requests, describe_failing_requests
 from meshlab.incident.impact.client_failures import find_client_failures
 from meshlab.incident.record import (
     HEADER_FILE,
@@ -91,7 +90,8 @@ from meshlab.incident.record import (
     read_incident_header,
     read_stored_settings,
 )
-from meshlab.incident.series.origins import trace_shifts
+from meshlab.incident.report.from_logs.user_impact import add_user_impact, apply_stated_impact
+from meshlab.incident.series.selection import select_shifts
 from meshlab.incident.store.documents import TABLE_FORMAT, are_zones_outdated
 from meshlab.incident.store.events import iter_evidence_rows
 from meshlab.incident.store.folder import (
@@ -295,7 +295,7 @@ def analyse_files(
         if stated:
             # A statement that does not fit the cluster or the evidence is refused before anything changes.
             edited = apply_edits(result.summary, (stated,), result.incident.topology, select_edited=True)
-            add_stated_requests(result.incident, edited)
+            apply_stated_impact(result.incident, edited)
         if topology is not None and topology is stored.topology and base == folder:
             (stage.path / TOPOLOGY_FILE).unlink()  # The stored spec keeps the user's comments.
         commit_analysis(stage, overwrite=overwrite)
@@ -438,8 +438,7 @@ def _analyse(
     monitored = derive_monitored_states(evidence, alerts)
     log_findings += tuple(detect_monitored_failures(monitored, alerts, log_findings))
     options = base_incident.about.get("asked", {})
-    clients = Clients(objects, logs)
-    focus = select_focus(options.get("about"), options.get("alert"), clients)
+    focus = select_focus(options.get("about"), options.get("alert"), Clients(objects, logs))
     failing = ObjectDiagnosis()
     if not samples and not within[1] < capture.at:
         following = {replica.source.name for replica in replicas if replica.is_following}
@@ -447,7 +446,7 @@ def _analyse(
         failing = focus.limit(failing) if focus else failing
         log_findings = tuple(add_findings(failing, log_findings, capture.at, evidence))
     # The probes of a recording show directly whether each program works.
-    log_findings = tuple(trace_shifts(log_findings, () if samples else messages, evidence, clients, within))
+    log_findings = tuple(select_shifts(log_findings, () if samples else messages, logs, capture.at, within))
     subjects = Subjects(replace(capture, derived=failing.derived_checks), objects, logs)
     recording, recorded_findings = analyse_samples(samples, cluster) if samples else (None, [])
     all_findings = sort_findings((*log_findings, *recorded_findings))
@@ -483,9 +482,6 @@ def _analyse(
     summary["clock_warnings"] += list_offset_warnings(readings, ingested.clocks, tables)
     is_cut = within[1] < capture.at
     summary["failing_logs"] = [] if is_cut else digest_failing_logs(logs, readings, replicas, failing)
-    summary = select(
-        summary, at=at
-    )  # Without an episode, the headline also depends on the alerts and these logs.
     named_rows = _resolve_member_ids(evidence, samples)
     metadata = (
         build_recording_metadata(ingested, samples)
@@ -504,7 +500,13 @@ def _analyse(
         not_collected=(*base_incident.not_collected, *recording_notes, *metrics_notes),
         about={**base_incident.about, **metadata},
     ).save(folder)
-    summary["failing_requests"] = describe_failing_requests(incident, within)
+    if recording:
+        from meshlab.incident.report.episode.probes import (
+            list_observer_caveats,  # This imports the simulator.
+        )
+
+        summary["observer_notes"] = [caveat.text for caveat in list_observer_caveats(cluster, recording)]
+    summary = dict(add_user_impact(incident, summary))
     (folder / SUMMARY_FILE).write_text(json.dumps(summary, indent=2, ensure_ascii=False), encoding="utf-8")
     return PipelineResult(incident, ingested, all_findings, summary, snapshot)
 

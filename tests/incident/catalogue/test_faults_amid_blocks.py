@@ -2,8 +2,7 @@
 
 import pytest
 
-from meshlab.commands.incidents.overview import render_overview
-from meshlab.commands.incidents.screen import render_screen
+from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident import diagnosis
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.episodes.progress import STALL_KINDS
@@ -48,12 +47,12 @@ def test_rule_gives_the_same_cause_as_without_refutation(fault, tmp_path, monkey
     summary = triage(tmp_path, program, lines)
     if fault in STALLS:
         assert (summary["ongoing"], list_causes(summary)) == (False, set())
-        assert summary["findings"][0]["proof"][0] in render_screen(summary)
+        assert summary["findings"][0]["proof"][0] in format_diagnosis(summary, verbose=True)
     elif fault not in list_causes(summary):
         # The rule is for another program's log. Release 0.4.0 refuted nothing.
         monkeypatch.setattr(diagnosis, "refute_by_progress", lambda signal, _: signal)
-        assert list_causes(triage(tmp_path, program, lines)) - {"unknown"} <= list_causes(summary)
-        assert f"{program}.log:" in render_overview(summary)
+        assert list_causes(triage(tmp_path, program, lines)) <= list_causes(summary)
+        assert f"{program}.log:" in format_diagnosis(summary)
 
 
 @pytest.mark.parametrize(
@@ -70,7 +69,7 @@ def test_rule_gives_the_same_cause_as_without_refutation(fault, tmp_path, monkey
 )
 def test_lasting_failure_is_not_resolved_by_blocks(program, level, message, fault, tmp_path):
     summary = triage(tmp_path, program, repeat(message, 200, 570, level))
-    assert list_causes(summary) == {fault} and summary["ongoing"] is not False
+    assert list_causes(summary) == {fault} - {"unknown"} and summary["ongoing"] is not False
 
 
 @pytest.mark.parametrize(

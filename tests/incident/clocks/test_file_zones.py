@@ -7,7 +7,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 import meshlab
-from meshlab.commands.incidents.overview import render_overview
+from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.clocks.file_zones import FileZones, is_container_log
 from meshlab.incident.clocks.local_times import convert_series
 from meshlab.incident.clocks.zones import parse_zone
@@ -136,7 +136,7 @@ def test_equal_heights_at_different_times_give_advice_that_corrects_them(default
     files = {"heights.csv": write_heights(WINTER), LOG: write_log(WINTER)}
     incident = load_files(tmp_path, files, cluster="hardened", timezone=default)
     (warning,) = incident._summary["clock_warnings"]
-    assert warning in incident.notes and "+01:00" in render_overview(incident._summary)
+    assert warning in incident.notes and "+01:00" in format_diagnosis(incident._summary)
     folder = incident.save(tmp_path / "saved")
     (folder / "statement.yaml").write_text(write_statement(warning.split("`")[1].removeprefix("files: ")))
     for corrected in (incident.with_statement(folder / "statement.yaml"), meshlab.load_incident(folder)):

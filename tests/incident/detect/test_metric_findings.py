@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import pytest
 from detector_harness import mentions, run_detectors
 
-from meshlab.incident.detect import metric_gaps, metric_symptoms, network_latency, shifts
+from meshlab.incident.detect import metric_gaps, metric_symptoms, shifts
 from meshlab.incident.detect.etcd import peers
 
 LEADER_CHANGES = "etcd_server_leader_changes_seen_total"
@@ -180,52 +180,6 @@ def test_pod_at_cpu_limit_is_throttled() -> None:
         make_query_file(make_series("container_cpu_of_limit", *cpu, target="", pod="vault-0")),
     )
     assert (finding.kind, finding.component) == ("throttled", "vault-0")
-
-
-def make_latency_series(caller: str, callee: str, *seconds: float) -> dict[str, object]:
-    labels = {"client": caller, "server": callee}
-    return make_series("traces_service_graph_request_way_seconds", *seconds, target="", **labels)
-
-
-NORMAL_LATENCIES_S = (0.002, 0.003, 0.001, 0.002)
-HIGH_LATENCIES_S = (0.002, 0.003, 0.25, 0.26)
-
-
-@pytest.mark.parametrize(
-    ("late", "component"),
-    [
-        ([("shop", "cart"), ("till", "cart")], "cart"),
-        ([("shop", "cart"), ("shop", "till")], "shop"),
-        ([("till", "bank")], "bank"),
-        ([("shop", "cart")], "shop--cart"),
-    ],
-    ids=["all inbound", "all outbound", "only path to callee", "single pair"],
-)
-def test_slow_paths_are_attributed_to_common_endpoint(late: list[tuple[str, str]], component: str) -> None:
-    pairs = [("shop", "cart"), ("shop", "till"), ("till", "cart"), ("till", "bank")]
-    files = make_query_file(
-        *(
-            make_latency_series(*pair, *(HIGH_LATENCIES_S if pair in late else NORMAL_LATENCIES_S))
-            for pair in pairs
-        )
-    )
-    (finding,) = run_detectors(network_latency.detect_slow_network, files)
-    assert (finding.component, finding.fault) == (component, "slow-way")
-
-
-def test_member_with_high_peer_rtt_is_identified() -> None:
-    def make_rtt_series(member: str, peer: str) -> dict[str, object]:
-        seconds = HIGH_LATENCIES_S if "192.0.2.3" in (member, peer) else NORMAL_LATENCIES_S
-        return make_series(
-            "etcd_network_peer_round_trip_time_seconds:p99", *seconds, target=f"{member}:2381", To=peer
-        )
-
-    members = [f"192.0.2.{number}" for number in (1, 2, 3)]
-    (finding,) = run_detectors(
-        network_latency.detect_slow_network,
-        make_query_file(*(make_rtt_series(a, b) for a in members for b in members if a != b)),
-    )
-    assert finding.component == "192.0.2.3"
 
 
 def make_cluster_metrics(

@@ -57,6 +57,7 @@ PHASES = [
     ("reth", "Status connected_peers=9 stage=Execution checkpoint={done} target=9000 stage_eta={now}s"),
     ("besu", "Worldstate download progress: 1.{done}%, Peer count: 8"),
     ("solana", "downloaded {done} bytes 4.0% {now}.0 bytes/s"),
+    ("solana", "rebuilt storages for {done}/431000 slots with 0 collisions"),
     ("solana", "processing ledger: slot={done}, root_slot=5 slots={now}"),
 ]
 

@@ -7,7 +7,7 @@ import json
 import pytest
 from small_shop import Shop, ago, condition
 
-from meshlab.commands.incidents.overview import render_overview
+from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.importers.snapshot import Health, system_record
 from meshlab.incident.pipeline import analyse_files
 from meshlab.model import InputError
@@ -257,8 +257,8 @@ def test_last_fatal_line_is_on_the_screen(shop, tmp_path, trace, prefix):
         summary = shop.triage(tmp_path)
     else:
         summary = triage_files(tmp_path, {"app.log": "\n".join(lines) + "\n"})
-    assert "the decisive words" in summary["ranking"]["causes"][0]["quote"]["text"]
-    assert "the decisive words" in " ".join(render_overview(summary).split())
+    first_quote = format_diagnosis(summary).split("  | ")[1]
+    assert "the decisive words" in " ".join(first_quote.split())
 
 
 def test_table_without_namespaces_invents_no_pods(tmp_path):

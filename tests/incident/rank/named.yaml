@@ -122,9 +122,6 @@ runtime-hangs:
 second-cluster:
   etcd-m-1.log: |
     2026-05-02 03:04:05.120301 E | rafthttp: request cluster ID mismatch (got 1ad0c5b7a2d4c311 want 2bf21d07e5a84c22)
-slow-way:
-  query.json: |
-    {"status": "success", "data": {"resultType": "matrix", "result": [{"metric": {"__name__": "traces_service_graph_request_way_seconds", "instance": "", "client": "shop", "server": "cart"}, "values": [[1777690800, "0.002"], [1777690830, "0.003"], [1777690860, "0.25"], [1777690890, "0.26"]]}, {"metric": {"__name__": "traces_service_graph_request_way_seconds", "instance": "", "client": "shop", "server": "till"}, "values": [[1777690800, "0.002"], [1777690830, "0.003"], [1777690860, "0.001"], [1777690890, "0.002"]]}, {"metric": {"__name__": "traces_service_graph_request_way_seconds", "instance": "", "client": "till", "server": "cart"}, "values": [[1777690800, "0.002"], [1777690830, "0.003"], [1777690860, "0.25"], [1777690890, "0.26"]]}, {"metric": {"__name__": "traces_service_graph_request_way_seconds", "instance": "", "client": "till", "server": "bank"}, "values": [[1777690800, "0.002"], [1777690830, "0.003"], [1777690860, "0.001"], [1777690890, "0.002"]]}]}}
 small-skew:
   times.txt: |
     NODE        NTP-SERVER   NODE-TIME                                 NTP-SERVER-TIME

@@ -31,7 +31,7 @@ FROM_DETECTORS = {
     *("one-way-path", "provider-away", "sealed", "vaults-ended"),
 }
 """Diagnosed from parsed records, and tested in tests/incident/detect."""
-ONLY_STATED = {"machine-hangs", "members-ended", "place-lost", "process-lost", "slow-path"}
+ONLY_STATED = {"machine-hangs", "members-ended", "place-lost", "process-lost", "slow-path", "slow-way"}
 """No evidence shows these. The operator can name them as the cause, and the emulator can inject them."""
 FROM_SERIES = {"resource-use-grows", "service-degrades", "progress-stops", "activity-changes"}
 """Diagnosed by comparison with the past, and tested in tests/incident/test_shifts.py."""

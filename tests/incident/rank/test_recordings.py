@@ -93,7 +93,7 @@ def test_timeline_entries_have_bounds_and_evidence(cluster: Topology) -> None:
 
 def test_log_added_later_explains_machine_loss(tmp_path: Path, cluster: Topology) -> None:
     before = load_recording(record_with_overrides(MACHINE_LOST), cluster, tmp_path)
-    assert before.title == "Ongoing: master-2 is down, for 1 min 10 s."
+    assert before.title.endswith("Ongoing: master-2 is down, for 1 min 10 s.")
     for name, text in (make_asg_termination(FAULT_START_S - 40) | {"photo.png": 50 * "\x01\x02"}).items():
         (tmp_path / "logs" / name).write_text(text)
 

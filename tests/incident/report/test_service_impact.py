@@ -3,8 +3,7 @@
 import pytest
 
 from fakes.probe_samples import REFUSED, merge_samples, sample_probe
-from meshlab.commands.incidents.overview import render_overview
-from meshlab.commands.incidents.screen import build_document, render_screen
+from meshlab.commands.incidents.printing import build_document, format_diagnosis
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.impact.assessment import assess_impact
 from meshlab.incident.record import Incident
@@ -94,7 +93,7 @@ def test_triage_agrees(fields, lost, down, tmp_path):
     assert (service["verdict"], service["at_least_s"]) == (
         ("unavailable", 1185) if down else ("followed", None)
     )
-    for screen in (render_overview(summary), render_screen(summary)):
+    for screen in (format_diagnosis(summary), format_diagnosis(summary, verbose=True)):
         assert service["verdict"] in screen.partition("\nimpact")[2].splitlines()[0]
 
 

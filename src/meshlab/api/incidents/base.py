@@ -30,6 +30,7 @@ from meshlab.incident.record import get_applied_zones
 from meshlab.incident.report.from_logs.summary import (
     selected,
 )
+from meshlab.incident.report.from_logs.user_impact import apply_stated_impact
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -66,6 +67,11 @@ class AnalysedIncident(Corrections, Result):
     @property
     def _is_stated(self) -> bool:
         return "statement" in selected(self._summary)
+
+    @property
+    def _measured_summary(self) -> Mapping[str, Any]:
+        """The diagnosis as it is shown, with the impact in the stated period."""
+        return apply_stated_impact(self._stored_incident, self._summary)
 
     @cached_property
     def _log_table(self) -> LogTable:
@@ -156,7 +162,10 @@ class AnalysedIncident(Corrections, Result):
     @property
     def _ranking(self) -> Mapping[str, Any]:
         """The ranked causes as JSON. ``"quiet"`` means that no fault was seen; a cause's ``"for"`` is its evidence."""
-        return dict(self._summary["ranking"])
+        return {
+            **self._summary["ranking"],
+            "unexplained_lines": selected(self._summary).get("unexplained_lines", ()),
+        }
 
     @property
     def _anything_parsed(self) -> bool:

@@ -175,6 +175,7 @@ def sort_causes(ranking: Mapping[str, Any]) -> list[Mapping[str, Any]]:
             **empty_fields,
             "name": "unknown cause",
             "kind": UNKNOWN_CAUSE,
+            "for": ranking.get("unexplained_lines", ()),
             "probability": ranking["none_of_these"],
         },
         {**empty_fields, "name": "no fault", "kind": NO_FAULT, "probability": ranking["nothing_failed"]},

@@ -29,6 +29,7 @@ from meshlab.incident.episodes.selection import select
 from meshlab.incident.rank.scenario import NO_DESIGN, has_topology
 from meshlab.incident.record import get_requested_period
 from meshlab.incident.report.from_logs import content
+from meshlab.incident.report.from_logs.overview import MAX_LINES, build_overview, format_sections
 from meshlab.incident.report.from_logs.summary import (
     list_confirmed,
     numbered,
@@ -52,6 +53,9 @@ if TYPE_CHECKING:
     from meshlab.simulate.scenario.scenario import Scenario
     from meshlab.views.panels.components.panel import Panel
     from meshlab.views.panels.incident import IncidentPanel
+
+_RESERVED_LINES = 6
+"""The lines of the text form that hold the title and the notes."""
 
 
 class Incident(AnalysedIncident):
@@ -86,12 +90,15 @@ class Incident(AnalysedIncident):
         if self._edits and (title := self.details["title"]):
             return title
         if confirmed := list_confirmed(self._ranking):
-            return f"Confirmed cause: {' and '.join(cause['name'] for cause in confirmed)}"
+            is_confirmed = selected(self._summary).get("statement", {}).get("has_cause", True)
+            label = "Confirmed cause" if is_confirmed else "Stated faults"
+            conclusion = f"{label}: {' and '.join(cause['name'] for cause in confirmed)}"
+            return ". ".join(filter(None, (self._measured_summary.get("users_saw"), conclusion)))
         if not self._summary["files"]:
             return "No evidence and no cause: state the incident with with_period() and with_faults()"
         if not self._anything_parsed:
             return "No diagnosis: no line is in a recognised log format"
-        return str(self._summary["headline"])
+        return str(self._measured_summary["headline"])
 
     @property
     def notes(self) -> Sequence[str]:
@@ -525,7 +532,15 @@ class Incident(AnalysedIncident):
         source = f"<p>{render_message(self._source_note)}</p>" if self._source_note else ""
         if not self._anything_parsed:
             return source + super()._repr_html_()
-        return source + render_diagnosis(self._summary) + self._render_notes()
+        return source + render_diagnosis(self._measured_summary) + self._render_notes()
+
+    def _list_paragraphs(self, verbose: bool = False) -> list[str]:
+        overview = build_overview(self._measured_summary, MAX_LINES - _RESERVED_LINES)
+        return [
+            "\n".join(format_sections({label: entries}))
+            for label, entries in overview.items()
+            if label != "warning"
+        ]
 
     def leading_causes(self) -> pd.DataFrame:
         """Return the displayed rows of `causes`: at most five."""

@@ -60,7 +60,7 @@ def describe_caveats(stored: Incident, summary: Summary, *, parsed: bool) -> Ite
         caveats = (caveat.text for caveat in list_observer_caveats(stored.topology, recording))
         yield from as_warnings(filter(None, (*caveats, stored.notes)))
     if list_confirmed(summary["ranking"]):
-        yield "The operator confirmed this cause. .without_edits() returns the automatic ranking."
+        yield "The operator stated this cause. .without_edits() returns the automatic ranking."
     elif not summary["ranking"]["quiet"]:
         yield "The ranking comes from rules and can be wrong. Read the evidence, .logs(cause=1), before you act."
     elif parsed:

@@ -29,7 +29,6 @@ from meshlab.commands.output import (
 from meshlab.commands.snapshot import FromCluster, Kubeconfig, Timeout, bind_context, parse_timeout
 from meshlab.commands.strict import Problems, Strict
 from meshlab.model import InputError
-from meshlab.views.terminal import count_screen_lines
 
 if TYPE_CHECKING:
     from meshlab.incident.report.from_logs.summary import Summary
@@ -127,10 +126,10 @@ def triage(
     Reads saved logs and kubectl output, a snapshot, an incident directory, or with `--from-cluster` a running
     cluster. If nothing fails at capture, it shows the most severe episode in the logs.
     """
-    from meshlab.commands.incidents.screen import print_triage
+    from meshlab.commands.incidents.printing import print_diagnosis
     from meshlab.incident.graph.alerts import read_alert
     from meshlab.incident.loading import open_incident
-    from meshlab.incident.pipeline import has_outdated_zones, load_summary
+    from meshlab.incident.report.from_logs.user_impact import apply_stated_impact
 
     options = _parse_ingest_options(spec, given, zone, year, since, until, rules) | _read_baseline(baseline)
     time = parse_selection_time(at, episode)
@@ -147,43 +146,38 @@ def triage(
         raise InputError.single("--strict", "cannot be combined with --propose", "use only one of them")
     if from_cluster is None and not sources:
         raise InputError.single("triage", "nothing to read", "pass files or folders, or --from-cluster")
-    is_stored = len(sources) == 1 and sources[0].is_dir() and not options and from_cluster is None
-    is_current = is_stored and not has_outdated_zones(sources[0])
-    summary = None
-    if is_current and not propose:
-        with open_masked(sources[0]) as folder:
-            summary = load_summary(folder)
-    if summary is None:
-        with temporary_folder() as folder:
-            if from_cluster is not None:
-                from meshlab.api.live.triage import save_evidence
+    with temporary_folder() as folder:
+        if from_cluster is not None:
+            from meshlab.api.live.triage import save_evidence
 
-                timeout_s = parse_timeout(timeout)
-                cluster, binding = bind_context(kubeconfig, from_cluster, talos=talosconfig)
-                cluster = options.get("topology", cluster)
-                with progress_bar("reading the cluster") as update:
-                    sources.append(
-                        save_evidence(
-                            cluster,
-                            binding,
-                            folder.with_name("cluster"),
-                            timeout_s,
-                            update,
-                            about=about,
-                            alert=alert,
-                            prometheus=prometheus,
-                        )
+            timeout_s = parse_timeout(timeout)
+            cluster, binding = bind_context(kubeconfig, from_cluster, talos=talosconfig)
+            cluster = options.get("topology", cluster)
+            with progress_bar("reading the cluster") as update:
+                saved = folder.with_name("cluster")
+                sources.append(
+                    save_evidence(
+                        cluster,
+                        binding,
+                        saved,
+                        timeout_s,
+                        update,
+                        about=about,
+                        alert=alert,
+                        prometheus=prometheus,
                     )
-            with _show_file_progress() as progress:
-                stored, summary = open_incident(sources, folder, reuse=False, progress=progress, **options)
-            if propose:
-                from meshlab.api.incidents.incident import Incident
-                from meshlab.incident.edits.storage import load_edits
+                )
+        with _show_file_progress() as progress:
+            stored, summary = open_incident(sources, folder, progress=progress, **options)
+        shown = select_episode(summary, time, episode)
+        if propose:
+            from meshlab.api.incidents.incident import Incident
+            from meshlab.incident.edits.storage import load_edits
 
-                summary = dict(select_episode(summary, time, episode))
-                print(Incident(stored, summary, folder, 0, load_edits(folder)).statement(), end="")
-                return
-    print_triage(select_episode(summary, time, episode), as_json, verbose)
+            assert stored.folder is not None
+            print(Incident(stored, shown, folder, 0, load_edits(stored.folder)).statement(), end="")
+            return
+        print_diagnosis(apply_stated_impact(stored, shown), as_json, verbose)
     if strict:
         _find_problems(summary).exit_if_any()
 
@@ -284,22 +278,21 @@ def ingest(
 
     If the output directory has an incident, the files are added to its evidence.
     """
-    from meshlab.commands.incidents.screen import print_triage
+    from meshlab.commands.incidents.printing import print_diagnosis
     from meshlab.incident.collect.files.store import is_incident_folder
-    from meshlab.incident.impact.assessment import add_stated_requests
     from meshlab.incident.pipeline import analyse_files
+    from meshlab.incident.report.from_logs.user_impact import apply_stated_impact
 
     options = _parse_ingest_options(spec, given, zone, year, since, until, rules) | _read_baseline(baseline)
     time = parse_selection_time(at)
     is_added = is_incident_folder(output)
     with _show_file_progress() as progress:
         result = analyse_files(paths, output, at=time, progress=progress, overwrite=overwrite, **options)
-    summary = add_stated_requests(result.incident, select_episode(result.to_dict(), time))
+    summary = apply_stated_impact(result.incident, select_episode(result.to_dict(), time))
     outcome = "added to the incident in" if is_added else "the incident is in"
-    closing = sanitize_text(f"{outcome} {output}: meshlab incident {output} --report report.html")
-    print_triage(summary, as_json, verbose, reserved_lines=count_screen_lines(closing))
-    if not as_json:
-        print(closing)
+    print_diagnosis(
+        summary, as_json, verbose, [f"{outcome} {output}: meshlab incident {output} --report report.html"]
+    )
 
 
 def events(

@@ -11,7 +11,7 @@ from __future__ import annotations
 import json
 import shutil
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.units import humanize_duration
 from meshlab.commands.output import table
-from meshlab.views.terminal import format_for_terminal
+from meshlab.views.terminal import format_for_terminal, get_terminal_width
 
 if TYPE_CHECKING:
     from meshlab.incident.live_analysis.analysis import LiveAnalysis
@@ -33,6 +33,7 @@ CURSOR_HOME = "\x1b[H"
 ERASE_LINE_END = "\x1b[K"
 ERASE_BELOW = "\x1b[J"
 MAX_UNRESPONSIVE_NAMES = 6
+MAX_EVENTS = 12
 REFRESH_INTERVAL_S = 1.0
 
 
@@ -137,28 +138,33 @@ def _format_unresponsive(names: str) -> str:
     return summarize_names(names.split(", "), MAX_UNRESPONSIVE_NAMES)
 
 
+def _label(label: str, texts: Iterable[str]) -> list[str]:
+    from meshlab.incident.report.from_logs.content import Entry
+    from meshlab.incident.report.from_logs.overview import format_sections
+
+    return format_sections({label: map(Entry, texts)}, get_terminal_width())
+
+
 def render_screen(analysis: Document | None, now: float, unresponsive: str, has_stopped: bool = False) -> str:
     """Render the unhealthy components, the likely cause, the advice and the recent events."""
-    from meshlab.commands.incidents.screen import MAX_ENTRIES_PER_LABEL, render_labelled
-
     height = shutil.get_terminal_size().lines - 1
     header = [
         f"{humanize_duration(round(now))} watched; Ctrl-C stops and collects logs, a second Ctrl-C skips the logs"
     ]
     if unresponsive:
-        header += render_labelled("no response", [_format_unresponsive(unresponsive)])
+        header += _label("silent", [_format_unresponsive(unresponsive)])
     if has_stopped:
-        header += render_labelled("warning", ["the analysis stopped; recording continues"])
+        header += _label("warning", ["the analysis stopped; recording continues"])
     if analysis is None:
         return "\n".join([*header, "no results yet"])
     lag_s = now - analysis["watched_s"]
     lag_note = f", analysed {humanize_duration(round(lag_s))} ago" if lag_s >= 1 else ""
     header.append(f"status at {analysis['at'][11:19]} UTC{lag_note}:")
     if analysis["silent_since"]:
-        header += render_labelled(
-            "unreachable", [f"all machines since {analysis['silent_since'][11:19]}: {CONNECTIVITY_WARNING}"]
+        header += _label(
+            "silent", [f"all machines since {analysis['silent_since'][11:19]}: {CONNECTIVITY_WARNING}"]
         )
-    header += render_labelled("note", analysis["notes"])
+    header += _label("note", analysis["notes"])
     rows = [
         [name, entry["state"], entry["since"][11:19], entry["why"]]
         for name, entry in analysis["not_well"].items()
@@ -167,9 +173,9 @@ def render_screen(analysis: Document | None, now: float, unresponsive: str, has_
         f"all {analysis['parts']} probed components are healthy" if analysis["parts"] else "no results yet"
     )
     advice = [
-        *render_labelled("cause", describe_causes(analysis)),
-        *render_labelled("to do", (f"{entry['do']} ({entry['why']})" for entry in analysis["do"])),
-        *render_labelled("never", (entry["never"].removeprefix("do not ") for entry in analysis["never"])),
+        *_label("cause", describe_causes(analysis)),
+        *_label("to do", (f"{entry['do']} ({entry['why']})" for entry in analysis["do"])),
+        *_label("never", (entry["never"].removeprefix("do not ") for entry in analysis["never"])),
     ]
     spare_lines = height - len(header) - len(advice) - 2
     states = _render_unhealthy(rows, spare_lines) if rows else [healthy_text]
@@ -177,10 +183,10 @@ def render_screen(analysis: Document | None, now: float, unresponsive: str, has_
     history = [
         f"{entry['at'][11:19]}  {entry['component']}  {entry['text']}" for entry in analysis["happened"]
     ]
-    history = history[-MAX_ENTRIES_PER_LABEL:]
-    while history and len(lines) + len(render_labelled("happened", history)) > height:
+    history = history[-MAX_EVENTS:]
+    while history and len(lines) + len(_label("happened", history)) > height:
         del history[0]
-    return "\n".join([*lines, *render_labelled("happened", history)])
+    return "\n".join([*lines, *_label("happened", history)])
 
 
 def _render_unhealthy(rows: Sequence[Sequence[str]], max_lines: int) -> list[str]:

@@ -73,11 +73,6 @@ def build_fault_advice(
     return _render_advice(fault, component, identify(component, evidence), confirmed)
 
 
-def build_fault_check_command(fault: FaultDefinition, component: str, topology: Topology) -> str:
-    """Return `build_check_command` for a simulated or user-stated fault."""
-    return _select_check(fault, identify(component, Evidence((), topology)))
-
-
 def _adapt_to_cluster(
     fault: FaultDefinition, component: str, evidence: Evidence, snapshot: Snapshot
 ) -> FaultDefinition:

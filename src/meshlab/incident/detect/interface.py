@@ -70,9 +70,8 @@ class IncidentFinding:
         Values for commands, such as ``node``, ``address``, ``pod`` and ``namespace``.
     definition
         The user's rule that produced it, stored so that the incident opens without the rule files.
-    shifts, weight
-        For a finding that rests on a comparison with the past: its series, the strongest first, and its strength
-        relative to the strongest such finding of its period.
+    shifts
+        For a finding that rests on a comparison with the past: its series, the strongest first.
     """
 
     kind: str
@@ -92,7 +91,6 @@ class IncidentFinding:
     details: Mapping[str, str] = field(default_factory=dict, hash=False)
     definition: FaultDefinition | None = field(default=None, compare=False, repr=False)
     shifts: tuple[Shift, ...] = field(default=(), compare=False, repr=False)
-    weight: float = field(default=1.0, compare=False)
 
     def to_dict(self) -> dict[str, Any]:
         """Serialize the finding for JSON.

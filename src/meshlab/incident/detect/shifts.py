@@ -25,8 +25,8 @@ _WEIGHTS = {"cpu-limit": 4.0, "resource": 2.0, "progress": 0.3, "activity": 0.1}
 
 
 def detect_shifts(evidence: Evidence) -> Iterator[IncidentFinding]:
-    """Detect Prometheus series that left their baseline. `network_latency` attributes those of network paths."""
-    rows = (row for row in evidence.select("sample") if "shift" in row.keys and "ends" not in row.keys)
+    """Detect Prometheus series that left their baseline."""
+    rows = (row for row in evidence.select("sample") if "shift" in row.keys)
     return group_shifts(row for row in rows if row.dated)
 
 
@@ -36,10 +36,10 @@ def group_shifts(rows: Iterable[EvidenceRow]) -> Iterator[IncidentFinding]:
         for group in group_overlapping(own_rows, lambda row: (row.time, row.end_time)):
             lead = max(group, key=_measure_row)
             fault = FAULT_BY_QUANTITY.get(lead.keys["shift"]["quantity"], "service-degrades")
-            yield build_shift_finding(fault, lead.component, group)
+            yield _build_shift_finding(fault, lead.component, group)
 
 
-def build_shift_finding(fault: str, component: str, rows: Sequence[EvidenceRow]) -> IncidentFinding:
+def _build_shift_finding(fault: str, component: str, rows: Sequence[EvidenceRow]) -> IncidentFinding:
     """Return a finding whose text gives the strongest series, its values before and after, and the time."""
     rows = sorted(rows, key=_measure_row, reverse=True)[:MAX_SERIES]
     lead = rows[0]
@@ -59,10 +59,15 @@ def build_shift_finding(fault: str, component: str, rows: Sequence[EvidenceRow])
     )
 
 
-def measure_strength(shift: Shift) -> float:
+def measure_finding(finding: IncidentFinding) -> float:
+    """Return the strength of a finding's shifts. They are correlated, so each further one counts less."""
+    return sum(_measure_shift(shift) * 0.25**rank for rank, shift in enumerate(finding.shifts))
+
+
+def _measure_shift(shift: Shift) -> float:
     """Return an ordinal score of how strongly a shift points to its own component."""
     return _WEIGHTS.get(shift["quantity"], 1.0) * math.log(shift["ratio"])
 
 
 def _measure_row(row: EvidenceRow) -> float:
-    return measure_strength(row.keys["shift"])
+    return _measure_shift(row.keys["shift"])

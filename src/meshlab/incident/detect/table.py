@@ -13,7 +13,6 @@ from meshlab.incident.detect import (
     mesh,
     metric_gaps,
     metric_symptoms,
-    network_latency,
     paths,
     shifts,
 )
@@ -108,7 +107,6 @@ DETECTORS: tuple[Detector, ...] = (
     connectivity.detect_dns_failures,
     paths.detect_mtu_limits,
     paths.detect_one_way_paths,
-    network_latency.detect_slow_network,
     # killed processes and chain nodes
     kills.detect_oom_kills,
     kills.detect_oom_without_victim,

@@ -18,7 +18,7 @@ from meshlab.incident.detect.interface import Evidence, IncidentFinding, get_fau
 from meshlab.incident.edits.matching import assign_episodes, list_overlapping
 from meshlab.incident.edits.model import NO_FAULT, Edits, EpisodeEdits, StatedCause
 from meshlab.incident.edits.storage import load_edits
-from meshlab.incident.episodes.selection import RANKING_KEYS, select
+from meshlab.incident.episodes.selection import RANKING_KEYS, UNKNOWN_CAUSE, select
 from meshlab.incident.record import TOPOLOGY_FILE
 from meshlab.incident.report.actions import OPERATOR
 from meshlab.incident.report.from_logs.summary import ASSUMED_FAULT, CONFIRMED, Summary, seconds
@@ -274,7 +274,7 @@ def _edit_episode(
     )
     titles = [cause["name"] for cause in causes[: max(len(edit.confirmed), 1)]]
     return edited | {
-        "title": " and ".join(titles) or ("unknown cause" if episode["causes"] else episode["title"]),
+        "title": " and ".join(titles) or (UNKNOWN_CAUSE if episode["causes"] else episode["title"]),
         "findings": sorted({*episode["findings"], *cited_findings}),
     }
 

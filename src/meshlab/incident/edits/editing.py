@@ -84,7 +84,9 @@ class EpisodeEditor:
         cited = {line.location for line in lines}
         files = {line.file for line in lines}
         ranks = [
-            rank for rank, cause in enumerate(self.causes, 1) if cited & set(map(citation, cause["for"]))
+            rank
+            for rank, cause in enumerate(self.causes, 1)
+            if "chain" in cause and cited & set(map(citation, cause["for"]))
         ]
         for first in () if self.current.rejected else self.causes[:1]:
             if "chain" in first and (not lines or any(line["file"] in files for line in first["for"])):

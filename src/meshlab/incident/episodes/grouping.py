@@ -15,7 +15,7 @@ from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding
 from meshlab.incident.episodes.baseline import GAP_S, SURGE_FACTOR, SURGE_LINES, Baseline, Burst
 from meshlab.incident.episodes.consequences import Consequences
-from meshlab.incident.episodes.signals import RETRY_S, Signal
+from meshlab.incident.episodes.signals import MIN_RECURRENCES, RETRY_S, Signal
 from meshlab.incident.graph.objects import guess_workload_name
 from meshlab.model.chains.states import ReplicaState
 
@@ -23,8 +23,6 @@ _SEVERITY = {"critical": 6.0, "major": 4.0, "minor": 1.5}
 _ROLE = {"cause": 1.0, "intermediate": 0.8, "symptom": 0.5}
 NOTABLE = 3.0
 """Episodes below this severity hold only minor faults, isolated symptoms or unclassified errors."""
-MIN_RECURRENCES = 3
-"""A fault that occurs this often is reported as one episode with a count."""
 
 
 @dataclass(frozen=True)
@@ -100,7 +98,7 @@ class Episode:
 
 
 def _weigh(signal: Signal) -> float:
-    if signal.fault:
+    if signal.fault and not signal.lacks_rule:
         # Faults that are routine during a boot also come and go later, as when a switch restarts.
         blip = signal.resolved and signal.fault.during_boot and signal.last - signal.start < GAP_S / 2
         isolated = signal.count == 1 and signal.resolved and signal.role != "cause"

@@ -44,7 +44,7 @@ def refute_by_progress(signal: Signal, replicas: Sequence[ReplicaHistory]) -> Si
     if replica is None or "replica_state" in details:
         return signal
     name = replica.source.name
-    if signal.shift and signal.role != "cause" and replica.intervals[-1].state is not ReplicaState.UNKNOWN:
+    if signal.shift and signal.lacks_rule and replica.intervals[-1].state is not ReplicaState.UNKNOWN:
         return replace(
             signal, resolved=True, resolution=f"the state of {name} is known", background="following"
         )

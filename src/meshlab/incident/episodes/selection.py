@@ -9,14 +9,15 @@ from typing import Any
 
 from meshlab.base.units import humanize_duration
 from meshlab.incident.episodes.baseline import GAP_S
-from meshlab.incident.episodes.grouping import MIN_RECURRENCES
-from meshlab.incident.episodes.signals import RETRY_S
-from meshlab.incident.episodes.signs import describe_without_episode
+from meshlab.incident.episodes.signals import MIN_RECURRENCES, RETRY_S
+from meshlab.incident.episodes.signs import describe_without_episode, find_failure_sign
 from meshlab.incident.graph.alerts import FORECAST_COMMANDS
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.model import InputError
 
 RANKING_KEYS = ("causes", "none_of_these", "nothing_failed", "decide_by", "advice", "quiet")
+UNKNOWN_CAUSE = "cause unknown"
+"""The title of an episode that has only unclassified errors and shifted series."""
 MAX_ERRORS = 20
 MAX_BLIP_S = 60.0
 """A resolved episode shorter than this ranks below a recurring fault."""
@@ -137,10 +138,12 @@ def _get_priority(episode: Document) -> tuple[int, float]:
     """Order the episode of the failing objects first, then ongoing, possibly ongoing and resolved ones by severity."""
     if episode.get("failing"):
         return 3, episode["severity"]
-    may_be_harmless = {cause["fault"] for cause in episode["causes"]} == {"activity-changes"}
-    if episode["resolved"] or (episode["resolved"] is None and may_be_harmless):
+    if episode["resolved"] is False and episode["notable"]:
+        return 2, episode["severity"]
+    has_only_shifts = episode["title"] == UNKNOWN_CAUSE and not episode["quiet"]
+    if episode["resolved"] or (episode["resolved"] is None and has_only_shifts):
         return 0, episode["severity"]
-    return 2 if episode["resolved"] is False and episode["notable"] else 1, episode["severity"]
+    return 1, episode["severity"]
 
 
 def _is_side_effect(episode: Document, outage: Document) -> bool:
@@ -175,6 +178,7 @@ def _outlasts(episode: Document, blip: Document) -> bool:
 
 
 def _build_headline(diagnosis: Document, episode: Document | None, captured: float) -> str:
+    impact = f"{diagnosis['users_saw']}." if diagnosis.get("users_saw") else ""
     state = diagnosis["capture"]["summary"]
     coverage = diagnosis["capture"].get("coverage", {}).get("summary", "")
     # Incomplete coverage qualifies a healthy state, but not a failure.
@@ -185,22 +189,22 @@ def _build_headline(diagnosis: Document, episode: Document | None, captured: flo
         if command := FORECAST_COMMANDS.get(alert["name"]):
             opening += f" It is a forecast, which `{command}` explains."
         elif alert["firing"] and (episode is None or episode["resolved"]):
-            return f"{opening} The cause of the alert was not found."
-    if episode is None:
-        return f"{opening} {describe_without_episode(diagnosis)}".strip()
+            return f"{impact} {opening} The cause of the alert was not found.".strip()
+    if episode is not None and "statement" in episode:
+        # The title has the duration of each fault, and the period includes the recovery.
+        return " ".join(filter(None, (impact, opening, _describe_statement(episode))))
+    opening = f"{impact} {opening}".strip()
+    if episode is None or episode["title"] == UNKNOWN_CAUSE:
+        return f"{opening} {_describe_unknown(diagnosis, episode)}".strip()
     start = _parse_time(episode["from"])
     end = _parse_time(episode["to"])
-    if (
-        "statement" in episode
-    ):  # The title has the duration of each fault, and the period includes the recovery.
-        return f"{opening} {_describe_statement(episode)}".strip()
     label = {True: "Earlier", False: "Ongoing", None: "Possibly ongoing"}[episode["resolved"]]
-    if episode["resolved"] and not episode["notable"]:
+    if episode["resolved"] and not (episode["notable"] or impact):
         label = "Earlier (minor)"
     cause = episode["causes"][0] if episode["causes"] else {}
     if cause.get("at") and not episode["truncated"]:
         start = _parse_time(cause["at"])
-    parts = [episode["title"] + (" (cause unknown)" if cause.get("role") == "symptom" else "")]
+    parts = [episode["title"] + (" (cause unknown)" if cause.get("role", "symptom") == "symptom" else "")]
     if episode.get("count", 1) > 1:
         parts.append(
             f"{episode['count']} times in {humanize_duration(round(end - _parse_time(episode['from'])))}"
@@ -218,6 +222,16 @@ def _build_headline(diagnosis: Document, episode: Document | None, captured: flo
     return f"{opening} {label}: {', '.join(parts)}.".strip()
 
 
+def _describe_unknown(diagnosis: Document, episode: Document | None) -> str:
+    """Return the conclusion for evidence in which no rule found a fault or a symptom."""
+    if episode is not None and episode["resolved"] is not True:
+        label = "Ongoing" if episode["resolved"] is False else "Possibly ongoing"
+        return f"{label}, cause unknown: no rule explains the evidence."
+    if diagnosis.get("users_saw") and not find_failure_sign(diagnosis):
+        return "Cause unknown."
+    return describe_without_episode(diagnosis)
+
+
 def _describe_statement(episode: Document) -> str:
     start, end = (episode[key][:19].replace("T", " ") for key in ("from", "to"))
     period = f"{start} to {end.removeprefix(start[:11])} UTC"
@@ -225,7 +239,7 @@ def _describe_statement(episode: Document) -> str:
     if any(cause["confidence"] == "confirmed" for cause in episode["causes"]):
         return f"Stated: {title}. Period: {period}."
     return f"Stated period: {period}. No cause is stated" + (
-        f"; the evidence suggests: {title}." if title else "."
+        "." if title in ("", UNKNOWN_CAUSE) else f"; the evidence suggests: {title}."
     )
 
 
@@ -281,7 +295,7 @@ def with_episodes(diagnosis: Document) -> dict[str, Any]:
         "components": sorted({name for cause in causes for name in cause["components"]}),
         "causes": causes,
         "findings": list(range(len(diagnosis["findings"]))),
-        **{key: [] for key in ("truncated", "changes", "anomalies")},
+        **{key: [] for key in ("truncated", "changes", "anomalies", "unexplained_lines")},
     }
     capture: Document = {"at": diagnosis.get("to"), "summary": "", "healthy": None, "checks": []}
     added = {"ongoing": None, "capture": capture, "background": [], "other_errors": errors}

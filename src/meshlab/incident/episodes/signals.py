@@ -5,6 +5,8 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from itertools import pairwise
+from statistics import median
 
 from meshlab.base.units import humanize_duration
 from meshlab.importers.snapshot import Record
@@ -25,6 +27,8 @@ RETRY_S = 120.0
 """Kubernetes and Talos components retry a failing operation, and log it again, well within this time."""
 SUSTAINED_LINES = 5
 """An error is sustained if it has this many lines over at least half of `RETRY_S`."""
+MIN_RECURRENCES = 3
+"""A fault that occurs this often is reported as one episode with a count."""
 _EXITED_LOG_SUFFIX = "-exited.log"
 """How a Talos support bundle marks the log of a container that is not running."""
 _CONTROL_PLANE = ("etcd", "kube-apiserver", "kubelet")
@@ -111,6 +115,11 @@ class Signal:
         return self.fault.role if self.fault else "symptom" if self.finding else "unclassified"
 
     @property
+    def lacks_rule(self) -> bool:
+        """Whether it is only evidence: an unclassified error, or a series that changed but reached no known limit."""
+        return self.burst is not None or (self.shift is not None and self.role != "cause")
+
+    @property
     def serious(self) -> bool:
         """Whether it matters even when every status check passes."""
         if self.shift and self.role != "cause":
@@ -157,7 +166,24 @@ def signals(
     classified = (
         history.classify(signal, signal in chronic) for signal in (*finding_signals, *burst_signals)
     )
-    return [signal for signal in classified if signal.burst is None or signal.burst.unusual]
+    return _reopen_recurring(
+        [signal for signal in classified if signal.burst is None or signal.burst.unusual], subjects.capture.at
+    )
+
+
+def _reopen_recurring(classified: Sequence[Signal], end: float) -> list[Signal]:
+    """Leave a replica's repeated outages unresolved if the evidence ends before the next one is due."""
+    outages = group_by(
+        (one for one in classified if one.dated and one.finding and "replica_state" in one.finding.details),
+        lambda one: one.finding and one.finding.details["replica"],
+    )
+    reopened = {}
+    for repeats in (repeats for repeats in outages.values() if len(repeats) >= MIN_RECURRENCES):
+        pause_s = median(later.start - earlier.last for earlier, later in pairwise(repeats))
+        if repeats[-1].resolved and end - repeats[-1].last < pause_s <= GAP_S:
+            reason = f"it recurred {len(repeats)} times, and the evidence ends before the next is due"
+            reopened |= {one: replace(one, resolved=None, resolution=reason) for one in repeats}
+    return [reopened.get(signal, signal) for signal in classified]
 
 
 def _is_significant(burst: Burst) -> bool:

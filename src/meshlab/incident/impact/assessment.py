@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -152,28 +152,13 @@ def _add_requests(recorded: IncidentImpact, incident: Incident, evidence: Reques
     return replace(recorded, services=_complete(impacts.values(), incident.topology))
 
 
-def describe_failing_requests(incident: Incident, within: Period) -> dict[str, str]:
-    """Return what the usual series show about each service that failed requests in a period, for the summary."""
+def measure_requests(incident: Incident, within: Period) -> Iterator[Impact]:
+    """Yield what the usual series show about the requests of each service, over all that they cover of a period."""
     from meshlab.incident.impact.request_series import find_requests
 
-    descriptions = {}
     for name, chosen in _choose_requests(incident, find_requests(incident, None), within).items():
         period = float(chosen.edges[0]), float(chosen.edges[-1])
-        impact = replace(measure_service(name, chosen.list_spans(), period), requests=chosen)
-        if impact.failures or impact.has_untimed_failures:
-            descriptions[name] = f"{impact.text} (from {impact.basis})"
-    return descriptions
-
-
-def add_stated_requests(incident: Incident, summary: Summary) -> Summary:
-    """Return the summary with what the series that its statement names show."""
-    if not scope.selected(summary).get("statement", {}).get("requests"):
-        return summary
-    impacts = assess_impact(incident, summary).services
-    failing = {
-        one.service: f"{one.text} (from {one.basis})" for one in impacts if one.requests and one.failures
-    }
-    return {**summary, "failing_requests": failing, "unread": list_unread_files(summary, impacts)}
+        yield replace(measure_service(name, chosen.list_spans(), period), requests=chosen)
 
 
 def require_clear_series(incident: Incident, summary: Summary) -> None:

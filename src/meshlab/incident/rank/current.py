@@ -164,7 +164,8 @@ def rank_current(episode: Episode, diagnosis: ObjectDiagnosis, evidence: Evidenc
     """Return each root cause, preceded by a fault that explains it, and then the other faults of the episode."""
     by_finding = {id(signal.finding): signal for signal in episode.signals}
     own_signals = {cause: by_finding[id(cause.finding)] for cause in diagnosis.causes}
-    from_logs = list(rank_episode(episode, evidence, only_effects=set(own_signals.values())).hypotheses)
+    logged = rank_episode(episode, evidence, only_effects=set(own_signals.values()))
+    from_logs = list(logged.hypotheses)
     candidates = []
     for cause, signal in islice(own_signals.items(), MAX_ROOT_CAUSES):
         scope = _Scope(cause.failures)
@@ -198,7 +199,7 @@ def rank_current(episode: Episode, diagnosis: ObjectDiagnosis, evidence: Evidenc
     hypotheses = (
         replace(one, probability=weight * scale) for one, weight in zip(ranked, weights, strict=True)
     )
-    return EpisodeRanking(tuple(hypotheses), unexplained, 0.0)
+    return EpisodeRanking(tuple(hypotheses), unexplained, 0.0, logged.unexplained)
 
 
 def _find_stall(hypotheses: Sequence[Hypothesis], cause: RootCause) -> Hypothesis | None:

@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from meshlab.incident.catalogue.interface import INTERMEDIATE_PRIOR
 from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.detect.interface import Evidence, IncidentFinding
+from meshlab.incident.detect.shifts import measure_finding
 from meshlab.incident.episodes.baseline import GAP_S
 from meshlab.incident.episodes.consequences import Consequences
 from meshlab.incident.episodes.grouping import Episode, causal_view
@@ -36,7 +37,7 @@ CONFIRMED = 3.0
 DOUBTFUL = 0.15
 """Factor for a fault that is background, or that recovered while its episode continued."""
 SHIFT = 0.45
-"""Factor for a series that left its baseline. It ranks below a logged fault, and above a logged symptom."""
+"""Factor for a series that reached a known limit. It ranks below a logged fault, and above a logged symptom."""
 MAX_LEADS = 10
 """How many of a fault's earliest findings are compared to find the one that explains most."""
 _SEVERITY = {"critical": 1.2, "major": 1.0, "minor": 0.4}
@@ -66,43 +67,40 @@ class Hypothesis:
 
 @dataclass(frozen=True)
 class EpisodeRanking:
-    """Hypotheses, the most likely first. Their probabilities and the two alternatives add up to one."""
+    """Hypotheses, the most likely first. Their probabilities and the two alternatives add up to one.
+
+    Unless a rule names a serious fault, `unexplained` has the errors and shifts without a rule, the most telling first.
+    """
 
     hypotheses: tuple[Hypothesis, ...]
     none_of_these: float
     nothing_failed: float
+    unexplained: tuple[Signal, ...] = ()
 
 
 def rank_episode(
     episode: Episode, evidence: Evidence, only_effects: Container[Signal] = ()
 ) -> EpisodeRanking:
-    """Rank the faults of an episode. Where it has only symptoms, its most unusual error is a candidate too.
+    """Rank the faults of an episode. What no rule explains is evidence, and never a candidate.
 
     The signals in `only_effects` can be explained, but are no candidates.
     """
     candidates = _list_candidates(episode, evidence, only_effects)
     unknown_score = OTHER
+    unexplained: list[Signal] = []
     if not any(candidate.lead.serious for candidate in candidates):
         symptom_scores = [
             candidate.probability for candidate in candidates if candidate.lead.role == "symptom"
         ]
         unknown_score = max(OTHER, max(symptom_scores, default=0.0) / 2)
-        if error := _find_unusual_error(episode):
-            best_score = max((candidate.probability for candidate in candidates), default=OTHER)
-            # A repeating error says more than the change in activity that comes with it.
-            says_more = (
-                bool(candidates)
-                and error.resolved is False
-                and all(candidate.lead.shift and candidate.lead.role == "symptom" for candidate in candidates)
-            )
-            candidates.append(
-                Hypothesis((error,), 1.5 * best_score if error.serious or says_more else unknown_score / 2)
-            )
+        unexplained = _list_unexplained(episode)
+        if unexplained and unexplained[0].serious:  # A fatal error says more than any symptom.
+            unknown_score += 1.5 * max((candidate.probability for candidate in candidates), default=OTHER)
     total = sum(candidate.probability for candidate in candidates) + unknown_score + QUIET
     ranked = [replace(candidate, probability=candidate.probability / total) for candidate in candidates]
     ranked.sort(key=lambda hypothesis: -hypothesis.probability)
     hypotheses = tuple(_add_confidence(hypothesis, ranked) for hypothesis in ranked)
-    return EpisodeRanking(hypotheses, unknown_score / total, QUIET / total)
+    return EpisodeRanking(hypotheses, unknown_score / total, QUIET / total, tuple(unexplained))
 
 
 def estimate_no_fault(findings: Sequence[IncidentFinding], *, has_errors: bool, is_healthy: bool) -> float:
@@ -126,6 +124,7 @@ def _list_candidates(
     for position, signal in enumerate(signals):
         if (
             signal.fault
+            and not signal.lacks_rule
             and signal not in only_effects
             and not (signal.background and signal.role == "symptom")
         ):
@@ -168,7 +167,7 @@ def _score(lead: Signal, explained: Sequence[Signal], episode: Episode) -> float
     assert lead.fault is not None and lead.finding is not None
     if lead.shift:
         prior = min(lead.fault.prior, INTERMEDIATE_PRIOR)
-        return SHIFT * prior * lead.finding.weight * (DOUBTFUL if _is_doubtful(lead, episode) else 1)
+        return SHIFT * prior * (DOUBTFUL if _is_doubtful(lead, episode) else 1)
     effects = _select_distinct(explained)
     symptoms = sum(effect.role == "symptom" for effect in effects)
     support = math.pow(EXPLAINS_FAULT, len(effects) - symptoms) * math.pow(EXPLAINS_SYMPTOM, symptoms**0.5)
@@ -183,17 +182,23 @@ def _score(lead: Signal, explained: Sequence[Signal], episode: Episode) -> float
     return score * (DOUBTFUL if is_doubtful else 1)
 
 
-def _find_unusual_error(episode: Episode) -> Signal | None:
-    """Return the most unusual unclassified error that did not begin well after the first symptom."""
-    onset = min(
-        (signal.start for signal in episode.signals if signal.finding and signal.dated), default=math.inf
-    )
-    early_errors = (
+def _list_unexplained(episode: Episode) -> list[Signal]:
+    """Return the shifts, and the unclassified errors that did not begin well after the first symptom.
+
+    An error that is fatal or still repeats says more than the change in activity that comes with it.
+    """
+    findings = [signal for signal in episode.signals if signal.finding]
+    onset = min((signal.start for signal in findings if signal.dated), default=math.inf)
+    errors = [
         signal
         for signal in episode.signals
         if signal.burst and not (signal.resolved and signal.start > onset + RETRY_S)
-    )
-    return max(early_errors, key=lambda signal: suspicion(signal, episode), default=None)
+    ]
+    errors.sort(key=lambda signal: -suspicion(signal, episode))
+    shifts = [signal for signal in findings if signal.lacks_rule]
+    shifts.sort(key=lambda signal: -measure_finding(signal.finding) if signal.finding else 0.0)
+    is_telling = any(error.serious or error.resolved is False for error in errors[:1])
+    return [*errors[:1], *shifts, *errors[1:]] if is_telling else [*shifts, *errors]
 
 
 def suspicion(signal: Signal, episode: Episode) -> float:
@@ -206,18 +211,13 @@ def suspicion(signal: Signal, episode: Episode) -> float:
 def _add_confidence(hypothesis: Hypothesis, ranked: Sequence[Hypothesis]) -> Hypothesis:
     """Add the confidence. High needs a line that names a cause, independent support and no close rival."""
     lead = hypothesis.lead
-    if lead.burst:
-        return replace(
-            hypothesis,
-            confidence_evidence=("no rule matches this error", f"it is {lead.burst.reason} in this log"),
-        )
     if lead.shift:
         is_clear = all(
             other is hypothesis or other.probability < hypothesis.probability / 2 for other in ranked
         )
         return replace(
             hypothesis,
-            confidence="medium" if is_clear and lead.role != "symptom" else "low",
+            confidence="medium" if is_clear else "low",
             confidence_evidence=("it rests on a comparison with its own past",),
         )
     support = list(_list_support(hypothesis))

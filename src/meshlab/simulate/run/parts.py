@@ -79,14 +79,6 @@ class ClusterPart(NamedTuple):
         return _NAME_TEMPLATES[self.kind].format(*self.machines)
 
 
-def index_parts(topology: Topology) -> dict[str, ClusterPart]:
-    """Return every possible part by name. Each kind is included for each machine, whatever its role."""
-    names = [machine.name for machine in topology.machines]
-    parts = [ClusterPart.create(kind, name) for kind in _NAME_TEMPLATES if kind != "tunnel" for name in names]
-    parts += [ClusterPart.create("tunnel", a, b) for a, b in combinations(names, 2)]
-    return {part.name: part for part in parts}
-
-
 @dataclass(frozen=True)
 class ChainLayers:
     """What decides the requests to the chains in replicate `number`. `replicas` is by workload and machine."""

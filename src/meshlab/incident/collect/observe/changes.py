@@ -11,9 +11,13 @@ from itertools import pairwise
 
 from meshlab.incident.collect.observe import readings
 from meshlab.incident.collect.observe.cross_check import FOREIGN_CLUSTER_KEY, PODS_RESPOND_KEY
-from meshlab.incident.collect.observe.parts import collect_tunnel_reports, evaluate_disks, evaluate_mtu
+from meshlab.incident.collect.observe.parts import (
+    collect_tunnel_reports,
+    iter_disk_losses,
+    iter_large_packet_losses,
+)
 from meshlab.incident.collect.observe.samples import ProbeSample, WatchSamples
-from meshlab.model import Event, State, Topology
+from meshlab.model import Event, Topology
 
 TransitionLabels = tuple[tuple[str, str], tuple[str, str]]
 """The event kind and text for the start of a condition, followed by those for its end."""
@@ -237,20 +241,17 @@ class SampleChangeDetector:
         )
 
     def _detect_disk_and_mtu_changes(self) -> Iterator[Event]:
-        for part, marks in (*evaluate_disks(self._samples, self._topology), *evaluate_mtu(self._samples)):
-            (name,) = part.machines
+        for name, samples in self._samples.group_by_component("disks").items():
             labels = (
                 ("disk-gone", f"a data disk of {name} is gone"),
                 ("disk-back", f"{name} has its data disks"),
             )
-            # "width" is the path MTU check.
-            if part.kind == "width":
-                labels = (
-                    ("narrow", f"large packets to {name} are lost"),
-                    ("wide", f"large packets reach {name}"),
-                )
-            conditions = ((mark.sample, mark.value is State.DOWN) for mark in marks if mark.value is not None)
-            yield from self._detect_transitions(name, conditions, labels)
+            if name in self._topology:
+                losses = iter_disk_losses(samples, self._topology.machine(name))
+                yield from self._detect_transitions(name, losses, labels)
+        for name, samples in self._samples.group_by_component("width").items():  # the path MTU check
+            labels = ("narrow", f"large packets to {name} are lost"), ("wide", f"large packets reach {name}")
+            yield from self._detect_transitions(name, iter_large_packet_losses(samples), labels)
 
     def _detect_tunnel_changes(self) -> Iterator[Event]:
         """Yield tunnel changes reported by either end, ignoring tunnels to unresponsive machines."""

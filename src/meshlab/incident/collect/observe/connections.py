@@ -81,7 +81,6 @@ class ObserverConnections:
                     probes.append(live.EtcdProbe(machine.name, self._add_talos_connection(machine.name)))
         if self.api_client is not None:
             probes.append(live.WriteProbe(self.api_client))
-            probes.append(CallProbe("nodes", "kubernetes-api", partial(live.probe_nodes, self.api_client)))
             for name in self.api_client.servers:
                 probes.append(
                     CallProbe("api-server", name, partial(live.probe_api_server, self.api_client, name))

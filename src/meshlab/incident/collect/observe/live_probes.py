@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -223,17 +222,6 @@ def probe_api_server(api_client: ApiProbeClient, machine: str) -> Mapping[str, A
     return {"ready": reply.status == 200}
 
 
-def probe_nodes(api_client: ApiProbeClient) -> Mapping[str, Any]:
-    """List the Node names from an API server's cache."""
-    try:
-        reply = api_client.request("GET", "/api/v1/nodes?resourceVersion=0")
-    except NoResponseError as error:
-        raise ProbePathError(f"the Kubernetes API is unreachable: {error}") from None
-    if reply.status != 200:
-        raise ProbePathError(reply.message)
-    return {"nodes": sorted(str(node["metadata"]["name"]) for node in reply.data.get("items") or ())}
-
-
 class PodProxyClient:
     """An HTTP client for one pod, using the API server's pod proxy."""
 
@@ -376,7 +364,6 @@ class ChainProbe:
         self._connection = connection
 
     def ask(self) -> Mapping[str, Any]:
-        started_at = time.monotonic()
         head = fetch_head(self._role, self._send, with_peers=False)
         if head.age_s is None and head.height != 0:
             raise ProbeRefusedError("the reply has no block")
@@ -387,7 +374,6 @@ class ChainProbe:
             "syncing": not is_recent,
             "lag": None if head.age_s is None else float(head.age_s // block_s),
             **({} if head.height is None else {"height": head.height}),
-            "waited_s": round(time.monotonic() - started_at, 4),
             "block_s": block_s,
         }
 

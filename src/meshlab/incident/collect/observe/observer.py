@@ -23,7 +23,7 @@ Progress = Callable[[float, float, str], None]
 """Called with the elapsed seconds, the end time and the currently unresponsive probes."""
 
 
-INTERVAL_MULTIPLIERS = {"disks": 4, "width": 3, "nodes": 3, "api-server": 2, "mesh": 2, "management": 2}
+INTERVAL_MULTIPLIERS = {"disks": 4, "width": 3, "api-server": 2, "mesh": 2, "management": 2}
 """These probes run less often. They are more expensive, and other probes already time the changes.
 
 ``width`` probes the path MTU, and ``management`` probes Omni.

@@ -260,7 +260,7 @@ class _ObservedTimelineBuilder:
             )
 
     def build_part_intervals(self) -> Iterator[Interval]:
-        """Yield the intervals of individual members, servers and tunnels."""
+        """Yield the intervals of individual etcd members and Vault servers."""
         outages = {
             name: [(segment.start, segment.end) for segment in segments if segment.value is State.UNREACHABLE]
             for name, segments in self.machine_segments.items()
@@ -269,13 +269,8 @@ class _ObservedTimelineBuilder:
         def unresponsive(name: str, time: float) -> bool:
             return any(start <= time < end for start, end in outages.get(name, ()))
 
-        seen: set[str] = set()
-        for part, marks in build_part_marks(
-            self.samples, self.topology, self.etcd_marks, self.member_names, unresponsive
-        ):
-            if part.name not in seen:  # two chains on one machine measure the same network path
-                seen.add(part.name)
-                yield from self._build_intervals(part.name, self._build_segments(marks))
+        for part, marks in build_part_marks(self.samples, self.etcd_marks, unresponsive):
+            yield from self._build_intervals(part.name, self._build_segments(marks))
 
     def _find_group(self, name: str) -> RaftGroup | None:
         return next((group for group in self.topology.raft_groups if group.name == name), None)

@@ -20,12 +20,6 @@ from meshlab.model.tables.metrics import identify_metric
 if TYPE_CHECKING:
     import numpy as np
 
-PATH_LATENCY_METRICS = {
-    "etcd_network_peer_round_trip_time_seconds": ("instance", "To"),
-    "traces_service_graph_request_way_seconds": ("client", "server"),
-    "istio_request_way_seconds": ("source_workload", "destination_workload"),
-}
-"""Metrics of network latency, and the labels that name the two endpoints."""
 _QUANTITIES = {
     "cpu-of-limit": Quantity("cpu-limit", factor=1.3, min_level=0.75, min_samples=2),
     "transit-time": Quantity("quality", min_samples=2),
@@ -71,7 +65,7 @@ def parse_shifts(
         series = f"the rate of {series}"
         unit = "bytes/s" if name.endswith("_bytes_total") else "a second"
 
-    fields = {key: template.fields[key] for key in ("series", "ends") if key in template.fields}
+    fields = {"series": template.fields["series"]}
     subject = template.subject or str(labels.get("job", ""))
     if not name.startswith(_MACHINE_PREFIXES):
         subject = next((str(labels[key]) for key in _WORKLOAD_LABELS if labels.get(key)), subject)

@@ -19,7 +19,7 @@ from meshlab.base.units import humanize_duration
 from meshlab.incident.parse.parsers.alerts import get_subject, make_alert_record, parse_alerts
 from meshlab.incident.parse.parsers.chains.metrics import parse_chain_series
 from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping
-from meshlab.incident.parse.parsers.metric_shifts import PATH_LATENCY_METRICS, parse_shifts
+from meshlab.incident.parse.parsers.metric_shifts import parse_shifts
 from meshlab.incident.parse.parsers.pagerduty import parse_page_payload
 from meshlab.incident.parse.shifts import select_finite
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_iso_timestamp
@@ -374,18 +374,12 @@ def _make_series_fields(labels: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields that identify a series, its metric and its target."""
     target = get_subject(labels)
     job = str(labels.get("job", ""))
-    fields = {
+    return {
         "metric": _get_metric_name(labels),
         "series": _format_series(labels),
         "target": target,
         "job": job,
     }
-    ends = [
-        str(labels[end])
-        for end in PATH_LATENCY_METRICS.get(fields["metric"].partition(":")[0], ())
-        if labels.get(end)
-    ]
-    return {**fields, "ends": ends} if len(ends) == 2 else fields
 
 
 def _get_metric_name(labels: Mapping[str, Any]) -> str:

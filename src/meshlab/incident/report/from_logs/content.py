@@ -150,16 +150,29 @@ def other_episodes(summary: Summary) -> list[Entry]:
     return [
         Entry(
             episode_line(summary, index),
-            quotes=tuple(quotes(episode["causes"][0])[:1]) if episode["causes"] else (),
+            quotes=tuple(quotes(episode["causes"][0]) if episode["causes"] else quote_unexplained(episode))[
+                :1
+            ],
         )
         for index, episode in others
     ]
 
 
 def quotes(cause: Summary) -> list[Quote]:
-    """Return a cause's decisive line, then its other lines. Lines that differ only in digits appear once."""
+    """Return a cause's decisive line, then its other lines."""
+    return _quote_lines(filter(None, (cause.get("quote"), *cause["for"])))
+
+
+def quote_unexplained(episode: Summary) -> list[Quote]:
+    """Return the decisive errors and shifts that no rule explains, unless a cause is known."""
+    is_unknown = all(cause["role"] == "symptom" for cause in episode.get("causes", ())[:1])
+    return _quote_lines(episode.get("unexplained_lines", ())) if is_unknown else []
+
+
+def _quote_lines(lines: Iterable[Summary]) -> list[Quote]:
+    """Lines that differ only in digits appear once."""
     distinct: dict[str, Quote] = {}
-    for line in filter(None, (cause.get("quote"), *cause["for"])):
+    for line in lines:
         if text := line.get("raw") or line["text"]:
             distinct.setdefault(
                 "".join(filter(str.isalpha, text)), Quote(citation(line), excerpt(format_log_line(text)))
@@ -239,11 +252,11 @@ def actions(summary: Summary) -> list[Entry]:
     ]
 
 
-def limited(entries: Sequence[Entry], count: int, rest: str = "--json") -> list[Entry]:
-    """Return the first entries, and one that counts the others and names where to find them."""
+def limited(entries: Sequence[Entry], count: int) -> list[Entry]:
+    """Return the first entries, and one that counts the others."""
     if len(entries) <= count + 1:
         return list(entries)
-    return [*entries[:count], Entry(f"and {len(entries) - count} more: see {rest}")]
+    return [*entries[:count], Entry(f"and {len(entries) - count} more")]
 
 
 def citation(line: Summary) -> str:

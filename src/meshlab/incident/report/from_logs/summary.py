@@ -189,7 +189,7 @@ def format_error_suffix(cause: Summary) -> str:
 def cause_line(cause: Summary, *, first: bool = False) -> str:
     """Return a cause's name and confidence. If a symptom ranks `first`, its cause is unknown."""
     if cause.get("confidence") == CONFIRMED:
-        return f"{cause['name']} (confirmed by the operator)"
+        return f"{cause['name']} (stated by the operator)"
     role = f"symptom{' (cause unknown)' * first}: " if cause.get("role") == "symptom" else ""
     return f"{role}{cause['name']}" + (
         f" ({cause['confidence']} confidence)" if "confidence" in cause else ""

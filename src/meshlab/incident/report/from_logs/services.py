@@ -1,4 +1,4 @@
-"""The lines of triage's screens about chain replicas, and about the logs of failing programs."""
+"""The entries about chain replicas, their Services and the logs of failing programs."""
 
 from __future__ import annotations
 

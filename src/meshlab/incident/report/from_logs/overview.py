@@ -1,14 +1,14 @@
-"""Render a diagnosis on one screen: state, cause, decisive line, impact and next command."""
+"""The overview of a diagnosis, as commands and notebooks show it: state, cause, decisive line, impact and next step."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from textwrap import wrap
 
 from meshlab.base.messages.sanitize import sanitize_text
-from meshlab.commands.incidents.replicas import describe_log, describe_replicas, describe_services
+from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.formatting import format_count, summarize_names
 from meshlab.incident.report.actions import list_advice_actions
 from meshlab.incident.report.from_logs import content
@@ -20,6 +20,7 @@ from meshlab.incident.report.from_logs.changes import (
 from meshlab.incident.report.from_logs.client_failures import describe_client_failures
 from meshlab.incident.report.from_logs.content import Entry, Quote, excerpt, limited
 from meshlab.incident.report.from_logs.replicas import list_outages
+from meshlab.incident.report.from_logs.services import describe_log, describe_replicas, describe_services
 from meshlab.incident.report.from_logs.summary import (
     Summary,
     cause_line,
@@ -29,17 +30,30 @@ from meshlab.incident.report.from_logs.summary import (
     selected,
 )
 from meshlab.incident.store.ingest import list_fruitless_files
-from meshlab.views.terminal import get_terminal_width
 
 MAX_LINES, MAX_WIDTH = 25, 120
 LABEL_WIDTH = 9
 DECISIVE_LENGTH, QUOTE_LENGTH, TEXT_LENGTH = 460, 300, 210
 LOG_LENGTH = 190
 MAX_COMMANDS = 3
+MAX_UNEXPLAINED = 4
 MAX_REPLICAS = 6
-FOOTER = "More: --verbose or --json."
-_LABELS = ("", "state", "replicas", "cause", "earlier", "log", "trigger", "changed", "impact", "next", "also")
+_LABELS = (
+    "warning",
+    "state",
+    "replicas",
+    "cause",
+    "earlier",
+    "log",
+    "trigger",
+    "changed",
+    "impact",
+    "next",
+    "also",
+)
 _REQUIRED = 0
+Sections = dict[str, list[Entry]]
+"""The entries under each label."""
 
 
 @dataclass(frozen=True)
@@ -51,57 +65,48 @@ class _Item:
     rank: int = _REQUIRED
 
 
-def render_overview(summary: Summary, reserved_lines: int = 0) -> str:
-    """Return one screen, less `reserved_lines`."""
-    items = [_Item("", Entry(excerpt(summary["headline"], 3 * MAX_WIDTH - 30))), *_list_state(summary)]
-    items += (*_list_cause(summary), *_list_changes(summary), *_list_next_steps(summary))
-    items += (*_list_impact(summary), *_list_others(summary))
-    items += (
-        _Item("replicas", one) for one in limited(describe_replicas(summary), MAX_REPLICAS, "--verbose")
-    )
+def build_overview(summary: Summary, free_lines: float = MAX_LINES) -> Sections:
+    """Return the entries that fit in some lines of a terminal."""
+    items = [*_list_warnings(summary), *_list_state(summary), *_list_cause(summary), *_list_changes(summary)]
+    items += (*_list_next_steps(summary), *_list_impact(summary), *_list_others(summary))
+    items += (_Item("replicas", one) for one in limited(describe_replicas(summary), MAX_REPLICAS))
     items = _add_logs(summary, items)
-
-    shown: list[_Item] = []
-    free_lines = MAX_LINES - 2  # the empty line after the headline, and the footer
+    shown = set()
     for item in sorted(items, key=lambda item: item.rank):
-        height = sum(math.ceil(len(line) / MAX_WIDTH) for line in _render_item(item, MAX_WIDTH, True))
-        if height <= free_lines - (0 if item.rank == _REQUIRED else reserved_lines):
-            shown.append(item)
+        lines = format_sections({item.label: [item.entry]})
+        height = sum(math.ceil(len(line) / MAX_WIDTH) for line in lines)
+        if height <= free_lines:
+            shown.add(id(item))
             free_lines -= height
-    width = min(get_terminal_width(), MAX_WIDTH)
-    lines = []
-    for label in _LABELS:
-        labelled = [item for item in items if item.label == label and any(item is other for other in shown)]
-        for position, item in enumerate(labelled):
-            lines += _render_item(item, width, position == 0)
-        lines += [] if label else [""]
-    return "\n".join((*lines, FOOTER))
+    by_label = group_by((item for item in items if id(item) in shown), lambda item: item.label)
+    return {label: [item.entry for item in by_label[label]] for label in _LABELS if label in by_label}
 
 
-def _render_item(item: _Item, width: int, show_label: bool) -> list[str]:
-    """Commands are not wrapped, so that they can be pasted."""
-    margin = LABEL_WIDTH if item.label else 0
-    text_width = max(width - margin, 2 * LABEL_WIDTH)
+def format_sections(sections: Mapping[str, Iterable[Entry]], width: int = MAX_WIDTH) -> list[str]:
+    """Return lines with each label in the margin. Commands are not wrapped, so that they can be pasted."""
 
     def fill(text: str, first_indent: str, indent: str) -> list[str]:
         text = sanitize_text(text, single_line=True)
+        text_width = max(width - LABEL_WIDTH, 2 * LABEL_WIDTH)
         return wrap(
             text, text_width, initial_indent=first_indent, subsequent_indent=indent, break_on_hyphens=False
         )
 
-    lines = fill(item.entry.text, "", "  " if margin else "")
-    for quote in item.entry.quotes:
-        lines += fill(f"{quote.text}  [{excerpt(quote.place, 100)}]", "  | ", "    ")
-    lines += [f"    {sanitize_text(command, single_line=True)}" for command in item.entry.commands]
-    return [
-        f"{item.label if show_label and not number else '':{margin}}{line}"
-        for number, line in enumerate(lines)
-    ]
+    lines = []
+    for label, entries in sections.items():
+        own = []
+        for entry in entries:
+            own += fill(entry.text + "".join(f" [{place}]" for place in entry.evidence[:1]), "", "  ")
+            for quote in entry.quotes:
+                own += fill(f"{quote.text}  [{excerpt(quote.place, 100)}]", "  | ", "    ")
+            own += [f"    {sanitize_text(command, single_line=True)}" for command in entry.commands]
+        lines += [f"{'' if number else label:{LABEL_WIDTH - 1}} {line}" for number, line in enumerate(own)]
+    return lines
 
 
 def _shorten(entry: Entry, quote_length: int = QUOTE_LENGTH) -> Entry:
     quotes = tuple(Quote(quote.place, excerpt(quote.text, quote_length)) for quote in entry.quotes[:1])
-    return replace(entry, text=excerpt(entry.text, TEXT_LENGTH), quotes=quotes)
+    return replace(entry, text=excerpt(entry.text, TEXT_LENGTH), evidence=(), quotes=quotes)
 
 
 def _list_state(summary: Summary) -> Iterator[_Item]:
@@ -113,15 +118,25 @@ def _list_state(summary: Summary) -> Iterator[_Item]:
         yield _Item("state", _shorten(Entry(f"unknown: {gap}")), 4 * position)
     if scope.get("covered") and scope["not_covered"]:
         yield _Item("state", _shorten(Entry(f"not checked: {', '.join(scope['not_covered'])}")), 2)
+
+
+def _list_warnings(summary: Summary) -> Iterator[_Item]:
+    """Yield the limits of the evidence. A notebook has them in the incident's notes."""
+    warnings = (*list_zone_warnings(summary), *summary.get("observer_notes", ()))
+    yield from (_Item("warning", Entry(warning)) for warning in warnings)
+    for description in summary.get("unapplied_edits", ())[:1]:
+        yield _Item(
+            "warning", _shorten(Entry(f"saved edits match no episode of these logs ({description})")), 1
+        )
     unread = [
         text for text in missing(summary) if not text.endswith("unparsed") and " is identical to " not in text
     ]
     unread = [text for text in unread if not text.endswith("is empty")]
     if unread:
         rest = f" (and {len(unread) - 1} more)" if len(unread) > 1 else ""
-        yield _Item("state", _shorten(Entry(f"skipped or incomplete: {unread[0]}{rest}")), 3)
+        yield _Item("warning", _shorten(Entry(f"skipped or incomplete: {unread[0]}{rest}")), 3)
     if names := list_fruitless_files(summary):
-        yield _Item("state", _shorten(Entry(f"nothing was understood in {summarize_names(names, 3)}")), 1)
+        yield _Item("warning", _shorten(Entry(f"nothing was understood in {summarize_names(names, 3)}")), 1)
 
 
 def _is_minor(summary: Summary) -> bool:
@@ -133,13 +148,19 @@ def _is_minor(summary: Summary) -> bool:
 def _list_cause(summary: Summary) -> Iterator[_Item]:
     causes = summary["ranking"]["causes"]
     label = "earlier" if selected(summary).get("resolved") else "cause"
-    if not causes:
+    unexplained = content.quote_unexplained(selected(summary))[:MAX_UNEXPLAINED]
+    if causes:
+        cause = causes[0]
+        quotes = content.quotes(cause)
+        yield _Item(
+            label, _shorten(Entry(cause_line(cause, first=True), quotes=tuple(quotes)), DECISIVE_LENGTH)
+        )
+    else:
         yield _Item(label, _shorten(content.current_episode(summary)[0]))
-        return
-    cause = causes[0]
-    quotes = content.quotes(cause)
-    yield _Item(label, _shorten(Entry(cause_line(cause, first=True), quotes=tuple(quotes)), DECISIVE_LENGTH))
-    if _is_minor(summary):
+    for position, quote in enumerate(unexplained):
+        rank = _REQUIRED if position < 2 and not _is_minor(summary) else 1 + position
+        yield _Item(label, _shorten(Entry("", quotes=(quote,)), DECISIVE_LENGTH), rank)
+    if not causes or _is_minor(summary):
         return
     for position, quote in enumerate(quotes[1:3]):
         yield _Item(label, _shorten(Entry("", quotes=(quote,))), 1 + 5 * position)
@@ -188,7 +209,7 @@ def _list_impact(summary: Summary) -> Iterator[_Item]:
         texts.insert(0, f"failing as a result: {_count_objects(cause['consequences'])}")
     if cause and "object" not in cause:
         texts += [outage.describe(summary) for outage in list_outages(summary)[:2]]
-    verdicts = list(describe_services(summary)) if cause else []
+    verdicts = list(describe_services(summary)) if cause or summary.get("failing_requests") else []
     for position, verdict in enumerate(verdicts):
         yield _Item("impact", verdict, position)
     if not (texts or verdicts) and "object" in cause:
@@ -230,6 +251,7 @@ def _list_others(summary: Summary) -> Iterator[_Item]:
     """Yield further causes, other episodes, unexplained errors and broken references."""
     causes = summary["ranking"]["causes"]
     shown = [Entry("", quotes=tuple(content.quotes(cause)[:3])) for cause in causes[:3]]
+    shown.append(Entry("", quotes=tuple(content.quote_unexplained(selected(summary))[:MAX_UNEXPLAINED])))
     for position, cause in enumerate(causes[1:3]):
         is_rival = cause["role"] != "symptom" and cause["resolved"] == causes[0]["resolved"]
         if "object" in cause or (is_rival and not _is_minor(summary)):
@@ -253,11 +275,7 @@ def _list_others(summary: Summary) -> Iterator[_Item]:
     for position, index in enumerate(notable[:2]):
         yield _Item("also", _shorten(Entry(content.episode_line(summary, index))), 2 + 3 * position)
     if episodes:
-        text = f"{format_count(len(episodes), 'other episode')}: select one with --episode N or --at TIME"
-        yield _Item("also", Entry(text), 1)
-    yield from (_Item("also", Entry(warning), 0) for warning in list_zone_warnings(summary))
-    for description in summary.get("unapplied_edits", ())[:1]:
-        yield _Item("also", _shorten(Entry(f"saved edits match no episode of these logs ({description})")), 1)
+        yield _Item("also", Entry(format_count(len(episodes), "other episode")), 1)
     if references := summary.get("broken_references"):
         rest = f" (and {len(references) - 1} more)" if len(references) > 1 else ""
         yield _Item(

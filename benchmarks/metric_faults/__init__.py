@@ -1,1 +1,0 @@
-"""Score triage on public faults that show only in metrics."""
