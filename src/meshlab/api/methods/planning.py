@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from meshlab.api.analysis.designs import WorkerSizing
     from meshlab.api.analysis.savings import ReplicaHeadroom, Rightsizing
     from meshlab.capacity.inputs import TableSource, UsageSource
+    from meshlab.model import Topology
     from meshlab.prometheus.client import Prometheus
 
 Choices = int | str | Iterable[Any]
@@ -392,7 +393,6 @@ class PlanningMethods(AnalysedDesign):
         ['today', 'masters=5']
         """
         from meshlab.api.analysis.explore import compare
-        from meshlab.capacity.examples import drop_unused_examples
 
         choices = {
             "voters": voters,
@@ -411,7 +411,7 @@ class PlanningMethods(AnalysedDesign):
         dimensions = {name: values for name, values in choices.items() if values is not None} | dimensions
         options: dict[str, Any] = {"load": load, "service": service, "samples": samples, "seed": seed}
         options["scheduler"] = scheduler
-        options["to_cluster"] = lambda design: self._with_topology(drop_unused_examples(design))
+        options["to_cluster"] = self._adopt_design
         min_availability = arguments.check_mapping("min_availability", min_availability, "{'etcd': 0.9999}")
         max_latency = arguments.check_mapping("max_latency", max_latency, "{'api-write': '50ms'}")
         return compare(
@@ -423,6 +423,11 @@ class PlanningMethods(AnalysedDesign):
             max_latency=max_latency,
             options=options,
         )
+
+    def _adopt_design(self, design: Topology) -> Self:
+        from meshlab.capacity.examples import drop_unused_examples
+
+        return self._with_topology(drop_unused_examples(design))
 
     def dimensions(self) -> dict[str, tuple[str, ...]]:
         """Return the dimensions that `explore` can vary in this cluster, with their possible values.

@@ -194,8 +194,10 @@ def assess_certainty(
 ) -> Certainty:
     """Choose again for each draw of the failure rates, the repair times and the request limits."""
     sampler = DesignSampler(scorer, seed)
-    designs = (recommended, *rivals)
-    draws = [sampler.list_figures(design, today) for design in designs]
+    own = sampler.list_figures(recommended, today)
+    contenders = [rival for rival in rivals if _can_win(get_figures(rival, today, scorer), own, scorer)]
+    designs = (recommended, *contenders)
+    draws = [own, *(sampler.list_figures(rival, today) for rival in contenders)]
     wins = np.zeros(DRAWS, bool)
     defeats = dict.fromkeys((rival.name for rival in rivals), 0)
     for draw, figures in enumerate(zip(*draws, strict=True)):
@@ -211,6 +213,16 @@ def assess_certainty(
     if claims_gain(recommended, today) and certainty.gains < SETTLED:
         return _add_measurement(certainty, gains, sampler.inputs.measurable)
     return certainty
+
+
+def _can_win(rival: Figures, draws: Sequence[Figures], scorer: Scorer) -> bool:
+    """Return whether a rival's draws are worth their time. Where the cheapest wins, a dearer one only stands in."""
+    if rival.usd > scorer.budget:
+        return False
+    if scorer.has_limits and not scorer.has_promise:
+        return True
+    needs_stand_in = sum(draw.keeps_promise for draw in draws) < SETTLED * len(draws)
+    return needs_stand_in or rival.total_usd <= draws[0].total_usd + _PRICE_TIE_USD
 
 
 def claims_gain(design: ScoredDesign, today: ScoredDesign) -> bool:
