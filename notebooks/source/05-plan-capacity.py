@@ -5,8 +5,11 @@
 # It starts from today's bill.
 
 # %%
+import pandas as pd
+
 import meshlab
 
+pd.set_option("display.max_colwidth", 200)
 cluster = meshlab.load()
 cluster.cost()
 
