@@ -12,10 +12,10 @@ import pytest
 
 import meshlab
 from meshlab.capacity.cost.bill import compute_monthly_total
+from meshlab.capacity.cost.lead_times import count_sync_days
 from meshlab.capacity.cost.offers import build_machine, list_offers
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.forecast.fits import fits
-from meshlab.capacity.purchasing.lead_times import count_sync_days
 from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.components.workload import Proxy
 from meshlab.simulate.availability.long_run import estimate_chain_year

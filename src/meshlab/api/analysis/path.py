@@ -15,7 +15,7 @@ from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
 from meshlab.capacity.explore.chain_servers import list_errors
 from meshlab.capacity.explore.designs import CURRENT_DESIGN_NAME
-from meshlab.capacity.moving.move import Move, Stage, plan_move
+from meshlab.capacity.explore.moving.move import Move, Stage, plan_move
 from meshlab.capacity.report.chapters.move import Decision, StageText
 from meshlab.model import InputError, Machine, Topology
 from meshlab.model.resolved_design import resolve

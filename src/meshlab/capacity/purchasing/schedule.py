@@ -20,6 +20,7 @@ from numpy.typing import NDArray
 from meshlab.base.messages.warning_note import WarningNote
 from meshlab.capacity.cost.bill import compute_monthly_total, iter_bill_lines
 from meshlab.capacity.cost.hardware import is_bare_metal
+from meshlab.capacity.cost.lead_times import count_lead_days, count_sync_days
 from meshlab.capacity.cost.line import HOURS_PER_MONTH
 from meshlab.capacity.cost.offers import is_rented
 from meshlab.capacity.cost.price_sampling import PriceSampler
@@ -34,7 +35,6 @@ from meshlab.capacity.forecast.checks import ClusterDemand
 from meshlab.capacity.forecast.end_dates import EndDateSearch
 from meshlab.capacity.forecast.overloads import REQUEST_LOAD
 from meshlab.capacity.progress import Progress, StepCounter
-from meshlab.capacity.purchasing.lead_times import count_lead_days, count_sync_days
 from meshlab.model import Machine, Topology
 from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.resolved_design import count_days_until, resolve

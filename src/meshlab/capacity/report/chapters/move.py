@@ -16,7 +16,7 @@ from meshlab.capacity.cost.offers import sum_setup_fees
 from meshlab.capacity.evaluated_design import EvaluatedDesign
 from meshlab.capacity.examples import list_example_notes
 from meshlab.capacity.explore.measures import is_worse
-from meshlab.capacity.moving.move import Move
+from meshlab.capacity.explore.moving.move import Move
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import build_row

@@ -8,11 +8,11 @@ from functools import cached_property
 
 from meshlab.capacity.cost.bill import compute_monthly_total
 from meshlab.capacity.cost.hardware import estimate_purchase
+from meshlab.capacity.cost.lead_times import count_lead_days
 from meshlab.capacity.cost.line import HOURS_PER_MONTH
 from meshlab.capacity.cost.payback import compute_payback_months
 from meshlab.capacity.cost.price_sampling import PriceSampler
-from meshlab.capacity.moving.stages import Transition, list_transitions
-from meshlab.capacity.purchasing.lead_times import count_lead_days
+from meshlab.capacity.explore.moving.stages import Transition, list_transitions
 from meshlab.model import Machine, Topology
 from meshlab.model.resolved_design import resolve
 

@@ -10,7 +10,7 @@ from meshlab.capacity.cost.bill import iter_bill_lines
 from meshlab.capacity.cost.line import HOURS_PER_MONTH
 from meshlab.capacity.cost.offers import sum_setup_fees
 from meshlab.capacity.cost.price_sampling import PriceSampler
-from meshlab.capacity.moving.move import plan_move
+from meshlab.capacity.explore.moving.move import plan_move
 from meshlab.model import Topology
 
 
