@@ -24,9 +24,10 @@ def estimate_moving_usd(
     """
     move = plan_move(today, chosen, day, sampler)
     months = max(last_day, 1) * 24 / HOURS_PER_MONTH
+    saved_depreciation = _sum_depreciation(today, sampler) - _sum_depreciation(chosen, sampler)
     if not any(stage.transition.vacated for stage in move.stages):
-        return sum_setup_fees(today, chosen) / months
-    return move.usd_once / months + _sum_depreciation(today, sampler) - _sum_depreciation(chosen, sampler)
+        return sum_setup_fees(today, chosen) / months + max(saved_depreciation, 0.0)
+    return move.usd_once / months + saved_depreciation
 
 
 def _sum_depreciation(design: Topology, sampler: PriceSampler) -> float:
