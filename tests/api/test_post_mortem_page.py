@@ -71,6 +71,14 @@ def test_end_that_the_evidence_does_not_reach_is_unknown(load, tmp_path):
     assert "Time to recover | unknown" in sections["Detection, response and recovery"]
 
 
+def test_lost_traffic_is_shown_and_replayed(load):
+    incident = load(lambda _: 0, lambda minute: 0 if 30 < minute <= 75 else 100)
+    incident = incident.with_faults([{"at": "09:30", "errors": "ethereum", "share": "100%", "for": "45m"}])
+    assert incident.outages().title == "ethereum lost 100 % of its traffic for 45 minutes"
+    row = incident.replay().to_frame().loc["ethereum"]
+    assert row["matches"] and row["failed_requests_p50"] == pytest.approx(45 * 60 * 100, rel=0.01)
+
+
 def test_timeline_has_the_faults_and_both_ends_of_the_impact(load):
     incident = load(outage).with_faults(BOTH_REPLICAS)
     for minute in range(30, 38):
@@ -101,6 +109,16 @@ def test_replay_follows_a_ramp_that_no_fault_states(load, cluster):
     row = replay.to_frame().loc["ethereum"]
     assert replay.matches
     assert row["failed_requests_p50"] == pytest.approx(row["observed_failed_requests"], rel=0.1)
+
+
+def test_diagram_marks_a_failed_application_and_gives_no_load_of_the_spec(cluster):
+    design = cluster.add_workload("coredns", replicas=2)
+    incident = meshlab.load_incident([], design).with_period("2026-12-14 09:00", "2026-12-14 11:00")
+    faults = [{"at": "09:10", "fail": name} for name in ("coredns", "ethereum-0-0")]
+    figure = incident.with_faults(faults).replay().diagram("10:00")
+    labels = [text.get_text() for axes in figure.axes for text in axes.texts]
+    assert "coredns: down" in labels
+    assert [label for label in labels if "load" in label] == []
 
 
 def test_replay_that_does_not_match_prices_nothing(load, cluster, tmp_path):

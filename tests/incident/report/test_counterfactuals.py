@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from meshlab.base.reporting.blocks import Statement
 from meshlab.capacity.explore.chains.steps import list_one_step_changes
 from meshlab.capacity.explore.dimensions import DIMENSIONS
 from meshlab.incident.report.counterfactuals import evaluate
 from meshlab.incident.report.runs import Conditions
-from meshlab.incident.report.savings import build_section
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 
@@ -68,5 +66,3 @@ def test_usage_alert_prevents_a_full_disk(cluster):
 
 def test_no_faults_yield_no_counterfactuals(cluster):
     assert evaluate(cluster, make_scenario(), Conditions()) == ()
-    (block,) = build_section(()).blocks
-    assert isinstance(block, Statement)

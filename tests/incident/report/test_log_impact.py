@@ -29,7 +29,7 @@ from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.spec import reference
 from meshlab.simulate.scenario.file import load_scenario
-from support.log_reports import build_log_report, get_blocks, render_markdown
+from support.log_reports import build_log_report, render_markdown
 
 LogAnalyser = Callable[..., PipelineResult]
 
@@ -260,7 +260,6 @@ def test_report_without_spec_suggests_spec_flag(analyse_log: LogAnalyser) -> Non
 def test_report_with_spec_includes_simulations(analyse_log, cluster) -> None:
     result = analyse_log(NOSPACE_LOG, cluster)
     page = build_log_report(result.incident, result.summary)
-    assert get_blocks(page, "downtime")[0].rows[0][:3] == ("etcd", "20 min", "20 min")
     (prevention,) = (action for action in page.actions if action.kind == "prevent")
     assert "80 %" in prevention.text and "saves 20 min" in prevention.why
     assert prevention.evidence == (COUNTERFACTUALS,)

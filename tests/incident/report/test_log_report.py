@@ -16,6 +16,7 @@ from meshlab.incident.record import Incident
 from meshlab.incident.report.document import Report
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import MAX_LINES, lines
+from meshlab.incident.report.quotes import read_quotes
 from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewer
 from meshlab.views.plots.lanes import render_swimlanes
 from support import needs
@@ -110,9 +111,7 @@ def test_multiline_record_is_quoted_in_full(tmp_path: Path) -> None:
         ' "lastTimestamp": "2026-05-01T10:00:00Z", "message": "Stopping container vault"}\n'
     )
     analyse_files([tmp_path / "pods.json"], tmp_path / "incident")
-    summary = load_summary(tmp_path / "incident")
-    assert summary is not None
-    quotes = build_log_report(Incident.load(tmp_path / "incident"), summary).quotes
+    quotes = read_quotes(tmp_path / "incident", tmp_path / "incident" / "sources", ["pods.json:1"])
     assert "Stopping container vault" in quotes["pods.json:1"]
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from dataclasses import replace
 from html.parser import HTMLParser
 
 import matplotlib
@@ -18,15 +17,12 @@ from meshlab.incident.collect.observe.margin import compute_quorum_margins
 from meshlab.incident.pipeline import analyse_recording
 from meshlab.incident.report.blocks import REPLAY, Page, make_anchor
 from meshlab.incident.report.counterfactuals import CHANGES, SPEC_CHANGES, Counterfactual
-from meshlab.incident.report.document import build_report
 from meshlab.incident.report.formatting import (
     find_indirect_outages,
     format_uncertainty,
 )
-from meshlab.incident.report.logs import fold_bursts
 from meshlab.incident.report.savings import list_preventive_actions
 from meshlab.incident.report.timeline import build_timeline
-from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import Interval, State, Timeline
 from support.log_reports import get_blocks, render_markdown
 from support.report_files import write_report
@@ -124,7 +120,7 @@ def test_recording_has_the_same_sections_with_and_without_a_statement(recording,
             "about",
             "counterfactuals",
         ),
-        *("replay", "downtime", "state-changes", "margin", "limits", "files", "explorer", "events"),
+        *("replay", "state-changes", "margin", "limits", "files", "explorer"),
     ]
     assert proposed == confirmed
     assert get_blocks(report, "impact") == get_blocks(stated._build_report(), "impact")
@@ -189,30 +185,6 @@ def test_pages_have_the_cause_and_actions(report):
     )
 
 
-def test_similar_log_lines_are_collapsed():
-    def make_row(number: int, second: float, text: str) -> EvidenceRow:
-        return EvidenceRow(second, second, "m", "m", "warning", text, "logs/etcd-m.log", number)
-
-    slow = [make_row(n, n * 0.5, f"apply request took too long, took {n}.557451881s") for n in range(1, 41)]
-    other = make_row(41, 5.0, "became leader")
-    later = make_row(42, 190.0, "apply request took too long, took 2.5s")
-    collapsed = fold_bursts(sorted([*slow, other, later], key=lambda row: row.time))
-    assert [burst.text for burst in collapsed] == [
-        "apply request took too long, took 1.55s (40 similar lines in 19.5 s)",
-        "became leader",
-        "apply request took too long, took 2.5s",
-    ]
-    assert collapsed[0].evidence == ("logs/etcd-m.log:1", "logs/etcd-m.log:40")
-
-
-def test_state_changes_are_separate_from_log_lines(report):
-    by_id = {section.anchor: section for section in report.sections}
-    states = by_id["state-changes"].blocks[0]
-    logs = by_id["events"]
-    assert not any("became leader" in row[4] for row in states.rows)
-    assert logs.folded and "became leader at term 3" in logs.blocks[0].rows[0][3]
-
-
 def test_time_uncertainty_is_rounded():
     assert format_uncertainty(3.5e-05) == "±1 ms"
     assert format_uncertainty(0.24567) == "±250 ms"
@@ -220,11 +192,6 @@ def test_time_uncertainty_is_rounded():
 
 def test_images_have_alt_text(page):
     assert len(page.alts) == 3 and all(len(alt) > 60 for alt in page.alts)
-
-
-def test_predicted_and_observed_downtime_show_ranges(text):
-    row = next(line for line in text.splitlines() if line.startswith("| vault | ") and " to " in line)
-    assert re.search(r"\| [\d.]+ s to [\d.]+ s \| [\d.]+ s \| unavailable for at least [\d.]+ s \|", row), row
 
 
 def test_markdown_rows_match_header_width(text):
@@ -282,18 +249,6 @@ def test_summary_shows_error_budget_and_status(report):
         text.startswith("vault: unavailable") and "% of a month's error budget" in text for text in texts
     )
     assert any("Ongoing" in text and "master-1 is unreachable" in text for text in texts)
-
-
-def test_summary_has_whole_seconds_and_no_nested_parentheses(report):
-    status = (Statement("Down for 73.2 s (on 2 node(s) (both cordoned))."),)
-    report = build_report(replace(report.facts, status=status))
-    assert Statement("Down for 73 s (on 2 nodes, both cordoned).") in get_blocks(report, "summary")
-    assert not re.search(r"\d\.\d+ s\b|observer", str(get_blocks(report, "summary")))
-
-
-def test_cause_names_its_consequences(report):
-    (consequences,) = [note for note in report.facts.cause_notes if note.text.startswith("It led to")]
-    assert "vault" in consequences.text
 
 
 def test_every_table_cites_evidence_or_simulation(report, text):

@@ -37,6 +37,7 @@ from meshlab.incident.report.episode.replay import (
     judge_on_incident,
 )
 from meshlab.incident.report.savings import (
+    MISMATCH_NOTE,
     describe_best_change,
     describe_effects,
     list_drawbacks,
@@ -55,7 +56,6 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 NO_DESIGN_NOTE = "No design is recommended, so .apply(cluster) changes nothing."
-_MISMATCH_TITLE = "Nothing is priced, because the replay does not match the evidence"
 _ANSWERS = {
     "worse": "would have made the outage worse",
     "shorter": "would have shortened the outage, but not prevented it",
@@ -160,7 +160,7 @@ def price_changes(
     if designs is not None:
         return _compare_designs(incident, summary, simulation, designs, notes)
     if simulation.tried is None:
-        title = "No counterfactuals" if isinstance(simulation, NotSimulated) else _MISMATCH_TITLE
+        title = "No counterfactuals" if isinstance(simulation, NotSimulated) else MISMATCH_NOTE
         return Counterfactuals(title, (), notes)
     title = describe_best_change(simulation.tried) or "No simulated change is recommended"
     return Counterfactuals(title, simulation.tried, notes)
@@ -190,7 +190,7 @@ def _compare_designs(
                 rows = [Counterfactual(name, service="", was=math.nan, would=math.nan, saved=(math.nan,) * 3)]
             answers.append(f"{name!r} {_answer(rows)}")
             results += rows
-    title = _MISMATCH_TITLE if is_refuted else f"The design {'; '.join(answers)}."
+    title = MISMATCH_NOTE if is_refuted else f"The design {'; '.join(answers)}."
     table = Counterfactuals(title, results, [*as_warnings(caveats), *notes])
     effects = {(str(result.change), result.service): _classify(result) for result in results}
     table._frame.insert(0, "effect", [effects[key] for key in table._frame.index])

@@ -29,6 +29,15 @@ _PROBE_DEVIATIONS = 2.0
 """Probes are a sample of the requests, so their failures may be this many standard deviations off."""
 
 
+def mark_stale_steps(impact: Impact, measured: MeasuredRequests) -> np.ndarray:
+    """Return whether the answers in each measured step were stale."""
+    middles = measured.edges[:-1] + measured.seconds / 2
+    is_stale = np.zeros(len(middles), bool)
+    for span in (span for span in impact.spans if span.is_stale):
+        is_stale |= (span.start <= middles) & (middles < span.end)
+    return is_stale
+
+
 @dataclass(frozen=True, eq=False)
 class ComparedRequests:
     """The requests to one chain in the replay and in the evidence. `zero` is the replay's start in Unix seconds."""
@@ -58,10 +67,8 @@ class ComparedRequests:
     def observed_s(self) -> np.ndarray:
         """The failed seconds of each measured step, without the errors that are normal. A stale answer failed."""
         assert self.measured is not None
-        shares = np.nan_to_num(self.measured.shares)
-        for span in (span for span in self.impact.spans if span.is_stale):
-            is_inside = (span.start <= self.measured.edges[:-1]) & (self.measured.edges[:-1] < span.end)
-            shares[is_inside & np.isfinite(self.measured.shares)] = 1.0
+        is_stale = mark_stale_steps(self.impact, self.measured) & np.isfinite(self.measured.shares)
+        shares = np.where(is_stale, 1.0, np.nan_to_num(self.measured.shares))
         return np.asarray(
             np.where(shares >= self.measured.min_failed_share, shares, 0.0) * self.measured.seconds
         )

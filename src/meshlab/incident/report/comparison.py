@@ -18,7 +18,7 @@ from meshlab.incident.detect.formatting import join_names
 from meshlab.incident.detect.observations import BLIP_S
 from meshlab.incident.impact.assessment import IncidentImpact
 from meshlab.incident.impact.logs import TIME_RESOLUTION_S
-from meshlab.incident.impact.service import Impact, format_lower_bound
+from meshlab.incident.impact.service import Impact, format_duration, format_lower_bound
 from meshlab.incident.impact.spans import Source, Span
 from meshlab.incident.rank.stated import locate_pods
 from meshlab.incident.report.compared_requests import MAX_FAILOVER_S, ComparedRequests
@@ -373,7 +373,7 @@ def _is_affected(runs: Sequence[Timeline], name: str, periods: Sequence[Interval
 
 
 def _format(seconds: float) -> str:
-    return humanize_duration(round(seconds) if seconds >= 10 else round(seconds, 1))
+    return format_duration(seconds) if seconds >= 10 else humanize_duration(round(seconds, 1))
 
 
 def _compare_service(impact: Impact, observed: Timeline, runs: Sequence[Timeline]) -> Iterator[Symptom]:

@@ -19,10 +19,8 @@ from functools import reduce
 from statistics import median
 from typing import NamedTuple
 
-from meshlab.base.units import humanize_duration
 from meshlab.capacity.cost import monthly_cost
 from meshlab.capacity.explore.dimensions import DIMENSIONS
-from meshlab.incident.impact.service import format_requests
 from meshlab.incident.rank.scenario import SharedCauses
 from meshlab.incident.report.candidates import Candidate, Change, list_chain_candidates
 from meshlab.incident.report.compared_requests import MAX_FAILOVER_S
@@ -74,11 +72,6 @@ class RequestSaving(NamedTuple):
         """Return the requests in some seconds; NaN if there are some, but the rate is unknown."""
         return seconds and seconds * (self.per_second or math.nan)
 
-    def describe(self, seconds: float) -> str:
-        if self.per_second:
-            return f"{format_requests(self.to_requests(seconds))} failed requests"
-        return f"{humanize_duration(round(seconds))} of failed traffic"
-
 
 @dataclass(frozen=True)
 class Counterfactual:
@@ -124,12 +117,6 @@ class Counterfactual:
     @property
     def saves_most(self) -> bool:
         return self.gain_s >= max(MIN_EFFECT_S, self.loss.was / 2)
-
-    def describe_loss(self, seconds: float) -> str:
-        """Return some seconds of `loss` in words."""
-        if self.requests and (self.requests.per_second or abs(self.saved[1]) < MIN_EFFECT_S):
-            return f"{self.requests.describe(seconds)} to {self.service}"
-        return f"{humanize_duration(round(seconds))} of {self.service} downtime"
 
 
 def _list_downtimes(run: Run, service: str) -> list[float]:

@@ -6,7 +6,6 @@ from dataclasses import dataclass, replace
 
 from meshlab.base.reporting.blocks import Section, Sentence
 from meshlab.incident.collect.files.store import SOURCES
-from meshlab.incident.report import sections
 from meshlab.incident.report.actions import Action
 from meshlab.incident.report.blocks import Page, anonymize_accounts
 from meshlab.incident.report.facts import WRITTEN, ReportFacts
@@ -47,9 +46,7 @@ def build_report(facts: ReportFacts) -> Report:
     appendix = (
         Section("About the evidence", (about,), anchor="about"),
         *pages.continuations,
-        *sections.list_counterfactual_sections(facts),
         *facts.details,
-        *sections.list_log_sections(facts),
     )
     all_sections = (*pages.sections, *(section for section in appendix if section.blocks))
     report = Report(title, subtitle, all_sections, facts, timeline, main_count=len(pages.sections))

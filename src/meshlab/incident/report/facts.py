@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -14,10 +14,8 @@ if TYPE_CHECKING:
     from meshlab.incident.record import Incident
     from meshlab.incident.report.actions import Action
     from meshlab.incident.report.comparison import Comparison
-    from meshlab.incident.report.counterfactuals import Counterfactual
     from meshlab.incident.report.from_logs.lanes import Lane
     from meshlab.incident.report.team_clock import TeamClock
-    from meshlab.incident.store.rows import EvidenceRow
     from meshlab.model import State
 
 
@@ -82,17 +80,12 @@ class ReportFacts:
         The start of a recording or of the stated period. Nothing links an earlier event to the incident.
     milestones
         The symptoms and recoveries. The builder adds changes, alerts and the operator's evidence.
-    clock, format_time
-        The team's time for the two pages, and UTC for the appendix.
+    clock
+        The team's time, for the two pages.
     cause_notes
         What followed from the first cause, and what it does not explain.
-    counterfactuals
-        None if the cause was not simulated, or if its replay does not match.
-        `counterfactual_notes` say what they assume.
     details
-        The sections about the replay and the evidence.
-    log_rows
-        The classified log records of the period.
+        The sections about the counterfactuals, the replay and the evidence.
     simulations
         The description of each simulation, by its citation.
     trigger
@@ -118,13 +111,9 @@ class ReportFacts:
     earliest: float
     milestones: tuple[Milestone, ...]
     clock: TeamClock
-    format_time: Callable[[float], str]
     cause_notes: tuple[Statement, ...]
     actions: tuple[Action, ...]
-    counterfactuals: tuple[Counterfactual, ...] | None
-    counterfactual_notes: str
     details: tuple[Section, ...]
-    log_rows: tuple[EvidenceRow, ...]
     simulations: Mapping[str, str]
     comparison: Comparison | None = None
     lanes: tuple[Lane, ...] = ()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.incident.detect.bursts import group_by
@@ -20,10 +20,11 @@ _MIN_MINUTES_S = 120.0
 
 
 class _Effect(NamedTuple):
-    """What happened to one service. `predicate` is that of a singular subject."""
+    """What happened to one service. `predicate` is that of a singular subject, and `length_s` may be a lower bound."""
 
     predicate: str
-    duration: str
+    length_s: float
+    is_bound: bool
 
 
 def describe_impact(impacts: Iterable[Impact]) -> str:
@@ -32,19 +33,21 @@ def describe_impact(impacts: Iterable[Impact]) -> str:
     Services whose requests were measured come first, because they are what users call.
     """
     ordered = sorted(impacts, key=lambda impact: impact.requests is None)
-    effects = {impact.service: tuple(_iter_effects(impact)) for impact in ordered}
-    groups = list(group_by((name for name in effects if effects[name]), effects.__getitem__).items())
-    clauses = [_describe_group(names, alike) for alike, names in groups[:MAX_CLAUSES]]
-    if others := [name for _, names in groups[MAX_CLAUSES:] for name in names]:
+    effects = {impact.service: found for impact in ordered if (found := tuple(_iter_effects(impact)))}
+    groups = list(group_by(effects, lambda name: tuple(one.predicate for one in effects[name])).values())
+    clauses = [_describe_group({name: effects[name] for name in names}) for names in groups[:MAX_CLAUSES]]
+    if others := [name for names in groups[MAX_CLAUSES:] for name in names]:
         clauses.append(f"{summarize_names(others, MAX_NAMES)} also failed")
     return ", and ".join(filter(None, (", ".join(clauses[:-1]), *clauses[-1:])))
 
 
-def _describe_group(names: list[str], effects: Iterable[_Effect]) -> str:
-    predicates = join_names(" ".join(filter(None, effect)) for effect in effects)
-    if names[1:]:
+def _describe_group(effects: Mapping[str, Sequence[_Effect]]) -> str:
+    """Return the clause of some services whose effects differ only in length."""
+    kinds = zip(*effects.values(), strict=True)
+    predicates = join_names(f"{alike[0].predicate} {_describe_length(alike)}".strip() for alike in kinds)
+    if len(effects) > 1:
         predicates = predicates.replace("was ", "were ").replace(" its ", " their ")
-    return f"{summarize_names(names, MAX_NAMES)} {predicates}"
+    return f"{summarize_names(list(effects), MAX_NAMES)} {predicates}"
 
 
 def _iter_effects(impact: Impact) -> Iterator[_Effect]:
@@ -60,11 +63,11 @@ def _iter_effects(impact: Impact) -> Iterator[_Effect]:
         is_logged = any(span.source is Source.LOGS for span in spans)
         is_bound = is_logged or not all(span.has_ended for span in spans) or impact.has_untimed_failures
         length_s = min(lengths_s[kind], impact.outage_s) if is_logged else lengths_s[kind]
-        yield _Effect(kind.format(amount), _describe_length(length_s, is_bound))
+        yield _Effect(kind.format(amount), length_s, is_bound)
     if impact.has_untimed_failures and not impact.failures:
-        yield _Effect("failed some of its requests", "for an unknown time")
+        yield _Effect("failed some of its requests", 0.0, is_bound=True)
     elif impact.client_failures and not impact.failures:
-        yield _Effect("failed some of its clients", _describe_length(impact.client_failures_s, is_bound=True))
+        yield _Effect("failed some of its clients", impact.client_failures_s, is_bound=True)
 
 
 def _name_harm(span: Span) -> str:
@@ -77,11 +80,21 @@ def _name_harm(span: Span) -> str:
     return "rejected writes" if span.is_write_only else "was unavailable"
 
 
-def _describe_length(length_s: float, is_bound: bool) -> str:
-    """Return ``for 1 hour 5 minutes``. A lower bound is rounded down, and a time under a second is left out."""
-    step_s = 1 if length_s < _MIN_MINUTES_S else 60
-    steps = round(length_s / step_s, 3)
-    count = math.floor(steps) if is_bound else round(steps)
-    parts = {"second": count} if step_s == 1 else {"hour": count // 60, "minute": count % 60}
-    words = " ".join(format_count(number, unit) for unit, number in parts.items() if number)
-    return f"for {'at least ' if is_bound else ''}{words}" if words else ""
+def _describe_length(effects: Sequence[_Effect]) -> str:
+    """Return ``for 1 hour 5 minutes``, or a bound on several lengths. A time under a second is left out."""
+    lengths_s = [effect.length_s for effect in effects]
+    if any(effect.is_bound for effect in effects):
+        bound, words = "at least ", _spell(min(lengths_s), math.floor)
+    else:
+        words = _spell(max(lengths_s), round)
+        bound = "" if words == _spell(min(lengths_s), round) else "up to "
+    return f"for {bound}{words}" if words else ""
+
+
+def _spell(length_s: float, to_whole: Callable[[float], int]) -> str:
+    if length_s < _MIN_MINUTES_S:
+        counts = {"second": to_whole(round(length_s, 3))}
+    else:
+        hours, minutes = divmod(to_whole(round(length_s / 60, 3)), 60)
+        counts = {"hour": hours, "minute": minutes}
+    return " ".join(format_count(count, unit) for unit, count in counts.items() if count)

@@ -46,8 +46,6 @@ UNASSIGNED = "unassigned"
 _TITLES = {"summary": "Summary", "impact": "Impact", "cause": "Cause", "lessons": "Lessons"}
 _EVENT_WIDTH, _ACTION_WIDTH, _OWNER_WIDTH, _EVIDENCE_WIDTH = 66, 70, 14, 24
 """The widths of table columns, in characters."""
-_FRACTION_PATTERN = re.compile(r"(?<![\w.])\d{1,9}\.\d+(?=(?:(?: to |–)[\d.]+)? s\b)")
-_NESTING_PATTERN = re.compile(r"(\([^()]*?) ?\(([^()]*)\)")
 _COMMON_START_PATTERN = re.compile(
     r"(?:the|an?|all|no|do|if|in|there|it|this|without|some|requests|large|slow|partition) "
 )
@@ -106,21 +104,6 @@ def build_main_pages(facts: ReportFacts, timeline: IncidentTimeline, heading_lin
     )
 
 
-def simplify(text: str) -> str:
-    """Return a sentence of the summary with whole seconds and without nested parentheses.
-
-    Examples
-    --------
-    >>> simplify("cp-1 was down for 73.2 s, from 03:15:02.4 (2 node(s) (one cordoned))")
-    'cp-1 was down for 73 s, from 03:15:02 (2 nodes, one cordoned)'
-    """
-    text = re.sub(r"(?<=\d\d:\d\d:\d\d)\.\d+", "", text.replace("(s)", "s"))
-    text = _FRACTION_PATTERN.sub(lambda seconds: str(round(float(seconds[0])) or "under 1"), text)
-    while _NESTING_PATTERN.search(text):
-        text = _NESTING_PATTERN.sub(r"\1, \2", text)
-    return text.replace(") (", "; ")
-
-
 def _capitalize(text: str) -> str:
     """Begin a generated sentence with a capital, unless it may begin with a name such as etcd."""
     return text[0].upper() + text[1:] if _COMMON_START_PATTERN.match(text) else text
@@ -158,8 +141,7 @@ def _summarize(facts: ReportFacts) -> Iterator[Paragraph]:
     yield from _quote_detail(facts, "trigger", "Trigger: ")
     yield from _quote_detail(facts, "resolution", "Resolution: ")
     trigger = [facts.trigger] if facts.trigger and not facts.written.get("trigger") else []
-    for statement in (*trigger, *facts.status):
-        yield replace(statement, text=simplify(statement.text))
+    yield from (*trigger, *facts.status)
 
 
 def _describe_extent(facts: ReportFacts) -> str:
@@ -226,8 +208,8 @@ def _explain_cause(facts: ReportFacts) -> Iterator[Paragraph]:
         assumptions = (reason for reason in cause["confidence_evidence"] if reason.startswith(ASSUMED_FAULT))
         yield from (Statement(to_sentence(reason)) for reason in assumptions)
     if not confirmed:
-        yield Sentence(simplify(facts.conclusion))
-    yield from (replace(note, text=_reword_states(note.text)) for note in facts.cause_notes)
+        yield Sentence(facts.conclusion)
+    yield from facts.cause_notes
     if rejected := ranking.get("rejected"):
         yield Statement(f"Ruled out by the team: {'; '.join(cause['name'] for cause in rejected)}.")
     for cause in confirmed or ranking["causes"][:1]:

@@ -5,11 +5,10 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from meshlab.base.reporting.blocks import Section, Statement, Table
-from meshlab.base.units import humanize_duration
+from meshlab.base.reporting.blocks import Block, Statement, Table
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.formatting import join_names
-from meshlab.incident.impact.service import format_requests
+from meshlab.incident.impact.service import format_duration, format_requests
 from meshlab.incident.report.actions import Action
 from meshlab.incident.report.blocks import COUNTERFACTUALS
 from meshlab.incident.report.counterfactuals import (
@@ -20,22 +19,19 @@ from meshlab.incident.report.counterfactuals import (
     Quantiles,
 )
 
-TITLE = "Counterfactuals"
+MISMATCH_NOTE = "Nothing is priced, because the replay does not match the evidence"
 
 
-def build_section(results: Sequence[Counterfactual], notes: str = "") -> Section:
-    """Return the counterfactuals as a section of the report, the largest saving first."""
+def tabulate_savings(results: Sequence[Counterfactual], notes: str) -> tuple[Block, ...]:
+    """Return the counterfactuals as blocks of the report, the largest saving first."""
     if not results:
-        nothing = Statement(
-            "None of the simulated changes would have saved requests or downtime.", (COUNTERFACTUALS,)
-        )
-        return Section(TITLE, (nothing,), anchor="counterfactuals")
+        return (Statement("No simulated change would have saved requests or downtime.", (COUNTERFACTUALS,)),)
     rows = tuple(
         (
             result.change,
             result.service,
-            humanize_duration(result.was),
-            humanize_duration(result.would),
+            format_duration(result.was),
+            format_duration(result.would),
             _format_saving(result.saved),
             _format_saved_requests(result),
             format_extra_cost(result),
@@ -53,7 +49,7 @@ def build_section(results: Sequence[Counterfactual], notes: str = "") -> Section
     )
     caption = f"{REPLICATES} simulations of the same faults with each change. {notes}".strip()
     table = Table(caption, headings, rows, source=(COUNTERFACTUALS,))
-    return Section(TITLE, (table, *map(Statement, list_drawbacks(results))), anchor="counterfactuals")
+    return (table, *map(Statement, list_drawbacks(results)))
 
 
 def list_drawbacks(results: Sequence[Counterfactual]) -> list[str]:
@@ -61,11 +57,11 @@ def list_drawbacks(results: Sequence[Counterfactual]) -> list[str]:
     drawbacks = {result.change: result.drawbacks for result in results}
     sentences = []
     for (errors, warnings), changes in group_by(drawbacks, drawbacks.__getitem__).items():
-        names = f"{changes[0]}, and of {len(changes) - 1} more" if changes[1:] else changes[0]
+        names = f"{changes[0]}, and {len(changes) - 1} more" if changes[1:] else changes[0]
         if errors:
             sentences.append(f"Not recommended ({names}): {'; '.join(errors)}.")
         elif warnings:
-            sentences.append(f"Drawbacks of {names}: {'; '.join(warnings)}.")
+            sentences.append(f"Drawbacks ({names}): {'; '.join(warnings)}.")
     return sentences
 
 
@@ -123,7 +119,11 @@ def _describe_losses(effects: Sequence[Counterfactual]) -> str:
     """Return the size of some effects in words. The requests to several chains are added up."""
     counts = {one.service: one.requests.to_requests(abs(one.gain_s)) for one in effects if one.requests}
     counts = {service: count for service, count in counts.items() if math.isfinite(count)}
-    phrases = [one.describe_loss(abs(one.gain_s)) for one in effects if one.service not in counts]
+    phrases = [
+        f"{format_duration(abs(one.gain_s))} of {one.service} {'failures' if one.requests else 'downtime'}"
+        for one in effects
+        if one.service not in counts
+    ]
     if counts:
         phrases.insert(0, f"{format_requests(sum(counts.values()))} failed requests to {join_names(counts)}")
     return join_names(phrases)
@@ -171,12 +171,9 @@ def list_preventive_actions(counterfactuals: Sequence[Counterfactual]) -> list[A
 
 
 def _format_saving(saved: Quantiles) -> str:
-    low, mid, high = saved
-    prefix = "" if mid >= 0 else "costs "
-    bounds = _format_signed(low), _format_signed(high)
-    interval = f" ({bounds[0]} to {bounds[1]})" if bounds[0] != bounds[1] else ""
-    return f"{prefix}{humanize_duration(abs(mid))}{interval}"
+    low, mid, high = map(_format_signed, saved)
+    return mid if low == high else f"{mid} ({low} to {high})"
 
 
 def _format_signed(seconds: float) -> str:
-    return humanize_duration(seconds) if seconds >= 0 else f"-{humanize_duration(-seconds)}"
+    return f"{'-' if seconds <= -0.5 else ''}{format_duration(abs(seconds))}"

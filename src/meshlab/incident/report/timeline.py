@@ -132,19 +132,19 @@ def _choose_entries(entries: Sequence[Milestone], response: Response, facts: Rep
         *(by_label[STATED][:MIN_ENTRIES] or origins),
         *(entry for entry in entries if (entry.time, entry.label, entry.evidence) in moments),
         *by_label[STATED][-1:],
-        *by_label[IMPACT][1:2],
-        *by_label[RECOVERY][-2:],
     ]
     notes = by_label.pop(WRITTEN, [])
     own, imported = (
         [note for note in notes if bool(note.evidence) == is_cited] for is_cited in (False, True)
     )
     major += [note for group in (own, imported) if len(group) <= MAX_NOTES for note in group]
-    major = list(dict.fromkeys([*major, *by_label[STATED]]))[:MAX_ENTRIES]
+    major = list(dict.fromkeys([*major, *by_label[STATED], *by_label[IMPACT], *by_label[RECOVERY]]))[
+        :MAX_ENTRIES
+    ]
     by_label.pop("Alert", None)  # That an alert was resolved adds little to the recovery.
     by_label[DETECTION] = by_label[DETECTION][:1]
-    # Once the faults are stated, nothing links a finding or a logged change to them.
-    labels = (IMPACT, RECOVERY, "Evidence", REPLICA) if by_label[STATED] else tuple(by_label)
+    # Once the faults are stated, only the lines that the team cited are known to be related.
+    labels = ("Evidence",) if by_label[STATED] else tuple(by_label)
     # Each label gets one entry before any gets a second, so that many symptoms cannot hide a change.
     minor = filter(None, chain.from_iterable(zip_longest(*(by_label[label] for label in labels))))
     related = (entry for entry in minor if entry.time >= facts.earliest)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from datetime import UTC, tzinfo
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import TYPE_CHECKING, Literal, NamedTuple, cast
 
 import numpy as np
 
+from meshlab.incident.report.compared_requests import mark_stale_steps
 from meshlab.views import style
 from meshlab.views.plots.replay import label_clock_times
 from meshlab.views.plots.timeline import WIDTH_INCHES
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from meshlab.incident.impact.assessment import IncidentImpact
     from meshlab.incident.report.comparison import Comparison
 
+_LABELS = {"failed": "observed", "stale": "stale answers", "predicted": "predicted"}
 _COLOURS = ("#d55e00", "#0072b2", "#009e73", "#cc79a7")
 """One for each service. Further services are left out."""
 
@@ -27,7 +29,7 @@ class _Curve(NamedTuple):
     """Values between `edges`, which are Unix seconds. The rates are NaN if they are unknown."""
 
     service: str
-    is_observed: bool
+    kind: Literal["failed", "stale", "predicted"]
     edges: np.ndarray
     shares: np.ndarray
     per_second: np.ndarray
@@ -59,15 +61,18 @@ def plot_failed_requests(
     for curve in curves:
         values, edges = curve.per_second if is_counted else 100 * curve.shares, curve.edges - start
         colour = colours[curve.service]
-        if curve.is_observed:
-            label = f"{curve.service}, observed"
-            ax.stairs(values, edges, fill=True, color=colour, alpha=0.4, linewidth=0, label=label)
-        else:
-            label = f"{curve.service}, predicted"
+        label = f"{curve.service}, {_LABELS[curve.kind]}"
+        if curve.kind == "predicted":
             ax.stairs(values, edges, baseline=None, color=colour, linestyle="--", linewidth=1.6, label=label)
+        else:
+            alpha = 0.4 if curve.kind == "failed" else 0.15
+            ax.stairs(values, edges, fill=True, color=colour, alpha=alpha, linewidth=0, label=label)
+    gaps = sorted({gap for service in impact.services if service.service in colours for gap in service.gaps})
+    for number, (first, last) in enumerate(gaps):
+        label = "" if number else "no samples"
+        ax.axvspan(first - start, last - start, fill=False, hatch="//", color=style.GRID_COLOUR, label=label)
     ax.set_xlim(0.0, end - start)
     ax.set_ylim(0.0, max(ax.get_ylim()[1], 1.0))
-    ax.set_xlabel("seconds since the start of the period")
     label_clock_times(ax, start, zone)
     ax.set_ylabel("failed requests per second" if is_counted else "failed requests [%]")
     ax.yaxis.set_major_formatter(StrMethodFormatter("{x:,g}"))
@@ -85,11 +90,16 @@ def plot_failed_requests(
 def _iter_curves(impact: IncidentImpact, comparison: Comparison | None) -> Iterator[_Curve]:
     for service in impact.services:
         if measured := service.requests and service.requests.average_scattered():
-            per_second = measured.failed / measured.seconds
-            yield _Curve(service.service, True, measured.edges, measured.shares, per_second)
+            per_second = np.where(measured.is_gap, np.nan, measured.failed + measured.lost) / measured.seconds
+            yield _Curve(service.service, "failed", measured.edges, measured.shares, per_second)
+            if (is_stale := mark_stale_steps(service, measured)).any():
+                answered = is_stale * measured.total / measured.seconds
+                yield _Curve(service.service, "stale", measured.edges, is_stale.astype(float), answered)
         compared = comparison.requests.get(service.service) if comparison else None
         if compared and (measured or compared.course.median_failed_s):
             steps = compared.rows[:-1]
             edges = compared.zero + np.array([row.time_s for row in compared.rows])
             shares = np.array([row.failed_fraction for row in steps])
-            yield _Curve(service.service, False, edges, shares, np.array([row.failed_per_s for row in steps]))
+            yield _Curve(
+                service.service, "predicted", edges, shares, np.array([row.failed_per_s for row in steps])
+            )

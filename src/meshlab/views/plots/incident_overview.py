@@ -17,6 +17,7 @@ from meshlab.incident.report.response import Response
 from meshlab.model import State
 from meshlab.views import style
 from meshlab.views.plots.failed_requests import plot_failed_requests
+from meshlab.views.plots.replay import label_clock_times
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -25,8 +26,6 @@ if TYPE_CHECKING:
 SIZE_INCHES = 8.0, 2.2
 MAX_ROWS = 7
 _POINTS = 8.5
-_TICK_STEPS_S = (1, 5, 10, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21_600, 43_200, 86_400, 345_600)
-_MAX_TICKS = 8
 _BAR_STYLES = {
     "unavailable": State.DOWN,
     "some requests fail": State.NO_LEADER,
@@ -64,7 +63,8 @@ def plot_overview(facts: ReportFacts, response: Response) -> Figure | None:
         _draw_bars(axes, bars, zero)
         first, last = axes.get_xlim()
         axes.set_xlim(min(first, 0.0), max(last, clock.end - zero))
-    _label_times(axes, facts, zero)
+        label_clock_times(axes, zero, get_tzinfo(clock.zone))
+    axes.set_xlabel(clock.zone_name, fontsize=_POINTS, color=style.MUTED_COLOUR)
     _mark_response(axes, response, zero)
     return figure
 
@@ -128,20 +128,6 @@ def _draw_bars(axes: Axes, bars: list[_Bar], zero: float) -> None:
         frameon=False,
         fontsize=_POINTS,
     )
-
-
-def _label_times(axes: Axes, facts: ReportFacts, zero: float) -> None:
-    clock = facts.clock
-    first, last = (zero + limit for limit in axes.get_xlim())
-    step = next((step for step in _TICK_STEPS_S if (last - first) / step <= _MAX_TICKS), _TICK_STEPS_S[-1])
-    offset = clock.to_local(first).utcoffset()
-    offset_s = int(offset.total_seconds()) if offset else 0
-    times = range(math.ceil((first + offset_s) / step) * step - offset_s, math.floor(last) + 1, step)
-    pattern = "%H:%M:%S" if step < 60 else "%H:%M"
-    if last - first >= 86_400:
-        pattern = f"%d %b\n{pattern}"
-    axes.set_xticks([time - zero for time in times], [f"{clock.to_local(time):{pattern}}" for time in times])
-    axes.set_xlabel(clock.zone_name, fontsize=_POINTS, color=style.MUTED_COLOUR)
 
 
 def _mark_response(axes: Axes, response: Response, zero: float) -> None:

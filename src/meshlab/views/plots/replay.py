@@ -10,7 +10,6 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from meshlab.incident.report.comparison import name_pods
-from meshlab.incident.report.sections import AUTOMATIC
 from meshlab.model import State, Timeline, Topology
 from meshlab.views.plots.timeline import WIDTH_INCHES, plot_timeline, select_default_lanes
 from meshlab.views.topology.plot import plot_topology
@@ -19,7 +18,27 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-_CLOCK_STEPS_S = (60, 120, 300, 600, 900, 1800, 3600, 7200, 14_400, 21_600, 43_200, 86_400, 345_600)
+_CLOCK_STEPS_S = (
+    1,
+    5,
+    10,
+    30,
+    60,
+    120,
+    300,
+    600,
+    900,
+    1800,
+    3600,
+    7200,
+    14_400,
+    21_600,
+    43_200,
+    86_400,
+    345_600,
+)
+_AUTOMATIC = frozenset({"election", "restart", "eviction", "unseal", "leader-transfer", "membership"})
+"""The kinds of events that the cluster causes by itself."""
 _MAX_LANES = 12
 """Beyond this number, the components that were not observed are left out."""
 _MIN_CLOCK_SPAN_S = 600.0
@@ -36,7 +55,7 @@ def plot_replay_lanes(
 ) -> Figure:
     """Plot the states of the components that were unhealthy at any time, in either timeline."""
     # Log warnings are events too, and would be drawn with the marker for elections and boots.
-    events = tuple(event for event in observed.events if event.kind in AUTOMATIC)
+    events = tuple(event for event in observed.events if event.kind in _AUTOMATIC)
     timelines = [replace(observed, events=events)]
     if predicted is not None:
         timelines.insert(0, predicted.clipped(observed.horizon))
@@ -55,22 +74,24 @@ def plot_replay_lanes(
     figure = plot_timeline(
         *timelines, components=shown, topology=topology, title=title, zoom=True, inches=inches, ax=ax
     )
-    if observed.epoch is not None:
-        label_clock_times(ax or figure.axes[0], observed.epoch, zone)
+    axes = ax or figure.axes[0]
+    start, end = axes.get_xlim()
+    if observed.epoch is not None and end - start >= _MIN_CLOCK_SPAN_S:
+        label_clock_times(axes, observed.epoch, zone)
     return figure
 
 
 def label_clock_times(axes: Axes, epoch: float, zone: tzinfo = UTC) -> None:
-    """Label an axis of seconds since `epoch` with clock times, unless it is too short for them."""
+    """Label an axis of seconds since `epoch` with clock times."""
     start, end = axes.get_xlim()
-    if end - start < _MIN_CLOCK_SPAN_S:
-        return
     step = next((step for step in _CLOCK_STEPS_S if (end - start) / step <= 9), _CLOCK_STEPS_S[-1])
     first = datetime.fromtimestamp(epoch + start, zone)
     offset_s = round((first.utcoffset() or timedelta()).total_seconds())
     first_tick = math.ceil((epoch + start + offset_s) / step) * step - offset_s
     times = range(first_tick, math.floor(epoch + end) + 1, step)
-    pattern = "%H:%M" if end - start < 86_400 else "%m-%d %H:%M"
+    pattern = "%H:%M" if end - start < 86_400 else "%d %b\n%H:%M"
+    if step < 60:
+        pattern = "%H:%M:%S"
     labels = [f"{datetime.fromtimestamp(time, zone):{pattern}}" for time in times]
     axes.set_xticks([time - epoch for time in times], labels)
     axes.set_xlabel(f"time ({zone}), from {first:%Y-%m-%d}")

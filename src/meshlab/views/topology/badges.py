@@ -57,10 +57,13 @@ def arrange_badges(
         badges += _list_services(topology, card, states)
     if plain:
         badges = [Badge(badge.text, _PLAIN_FILL, style.TEXT_COLOUR) for badge in badges]
-    badges += [
-        Badge(truncate(label, text_width, BADGE_POINTS), _PLAIN_FILL, style.TEXT_COLOUR)
-        for label in _list_plain_labels(topology, card, placement)
-    ]
+    for label in _list_plain_labels(topology, card, placement):
+        state = states.get(label, State.UP)
+        text = truncate(label if state.serving else f"{label}: {state}", text_width, BADGE_POINTS)
+        is_plain = plain or state.serving
+        badges.append(
+            Badge(text, _PLAIN_FILL, style.TEXT_COLOUR) if is_plain else _make_state_badge(text, state)
+        )
     rows: list[list[Badge]] = []
     remaining_width = 0.0
     for badge in badges:

@@ -20,7 +20,7 @@ from meshlab.incident.report.blocks import MAX_ROWS, REPLAY, build_table
 from meshlab.incident.report.comparison import LABELS
 from meshlab.incident.report.episode.probes import list_probe_sections
 from meshlab.incident.report.episode.replay import CauseSimulation, NotSimulated
-from meshlab.incident.report.formatting import BUDGET, format_range, to_sentence
+from meshlab.incident.report.formatting import to_sentence
 from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.changes import describe_changes, describe_trigger
 from meshlab.incident.report.from_logs.content import Entry, limited
@@ -36,8 +36,11 @@ from meshlab.incident.report.from_logs.summary import (
     numbers,
     offset,
 )
+from meshlab.incident.report.lines import EVERY_LINE
+from meshlab.incident.report.savings import MISMATCH_NOTE, tabulate_savings
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.store.rows import EvidenceRow
+from meshlab.incident.store.store import ENTRIES_FILE
 from meshlab.incident.store.topology import collect_assumptions
 
 MAX_ENTRIES = 15
@@ -72,6 +75,7 @@ def list_detail_sections(
         "Other episodes": content.other_episodes(summary),
     }
     recording = incident.recorded_timeline
+    has_log_store = incident.folder and (incident.folder / ENTRIES_FILE).exists()
     background = content.messages(summary, background=True)
     coverage = [replace(entry, text=f"Coverage: {entry.text}") for entry in content.coverage(summary)]
     state = [*content.state(summary)[:MAX_ROWS], *coverage[:MAX_ROWS], *content.members(summary)]
@@ -80,11 +84,9 @@ def list_detail_sections(
         *_tabulate_commands(incident.rows, times),
     )
     return (
+        Section("Counterfactuals", _describe_counterfactuals(simulation), anchor="counterfactuals"),
         Section("Replay", _describe_replay(simulation), anchor="replay"),
         Section("Chain replicas", _describe_replicas(summary), anchor="replicas"),
-        Section(
-            "Logged and predicted downtime", tuple(_compare_downtime(impacts, simulation)), anchor="downtime"
-        ),
         *(list_probe_sections(incident.topology, recording) if recording else ()),
         Section("Series that changed", _describe_shifts(summary)),
         Section("Findings over time", (_TIMELINE,) * any(lane.logged or lane.marks for lane in lanes)),
@@ -98,6 +100,7 @@ def list_detail_sections(
         Section("Findings outside this episode", _tabulate_other_findings(summary, times), folded=True),
         Section("Clocks", _describe_clocks(summary), folded=True),
         Section("Files", tuple(_describe_files(summary, impacts)), folded=True, anchor="files"),
+        Section("Log explorer", (EVERY_LINE,) if has_log_store else (), anchor="explorer"),
     )
 
 
@@ -116,6 +119,14 @@ def select_plotted_replicas(summary: Summary) -> tuple[Summary, ...]:
     )
 
 
+def _describe_counterfactuals(simulation: CauseSimulation | NotSimulated) -> tuple[Block, ...]:
+    if isinstance(simulation, NotSimulated):
+        return ()
+    if simulation.tried is None:
+        return (Statement(f"{MISMATCH_NOTE}.", (REPLAY,)),)
+    return tabulate_savings(simulation.tried, simulation.independence)
+
+
 def _describe_replay(simulation: CauseSimulation | NotSimulated) -> tuple[Block, ...]:
     if isinstance(simulation, NotSimulated):
         return (Statement(simulation.check.verdict),)
@@ -123,17 +134,18 @@ def _describe_replay(simulation: CauseSimulation | NotSimulated) -> tuple[Block,
         (LABELS[symptom.verdict], symptom.text, symptom.evidence)
         for symptom in simulation.comparison.symptoms
     )
-    unpriced = " No change is priced." if simulation.check.reproduces is False else ""
+    notes = [*simulation.comparison.list_unverified(), *simulation.comparison.list_request_assumptions()]
+    if simulation.setup.finding:
+        notes.append(
+            "The fault's times come from the logs, so agreement with them does not confirm the cause."
+        )
     return (
-        Statement(simulation.check.verdict + unpriced, (REPLAY,)),
+        Statement(simulation.check.verdict, (REPLAY,)),
         Figure("requests", "The failed requests as measured and as predicted"),
-        Figure(
-            "replay", "Does the replay match what was observed?", "A gap in an observed row means unknown."
-        ),
+        Figure("replay", "The predicted and the observed states", "A gap in an observed row means unknown."),
         Figure("diagrams", "The cluster as observed and as simulated", "A plain component was not observed."),
         *build_table(f"Replayed: {simulation.faults}. {simulation.leaders}", ("verdict", "symptom"), rows),
-        *map(Statement, simulation.comparison.list_unverified()),
-        *(Statement(note.replace("`", "")) for note in simulation.comparison.list_request_assumptions()),
+        *(Statement(note.replace("`", "")) for note in notes),
     )
 
 
@@ -170,49 +182,6 @@ def _describe_shifts(summary: Summary) -> tuple[Block, ...]:
     )
     caption = "Each series is compared with its own past."
     return Figure("series", caption), *build_table(caption, ("series", "before", "after", "from (UTC)"), rows)
-
-
-def _compare_downtime(
-    impacts: Sequence[Impact], simulation: CauseSimulation | NotSimulated
-) -> Iterator[Block]:
-    if isinstance(simulation, NotSimulated):
-        rows = (
-            (impact.service, impact.text, impact.share, impact.proof) for impact in impacts if impact.is_known
-        )
-        yield from build_table(
-            f"Lower bounds from the logs. {BUDGET}", ("service", "logged", "error budget"), rows
-        )
-        return
-    setup = simulation.setup
-    outlooks = simulation.prediction.services
-    predictions = {
-        name: (format_range(outlook.p05, outlook.p95), humanize_duration(outlook.p50))
-        for name, outlook in outlooks.items()
-    }
-    comparisons = (
-        (
-            impact.service,
-            *predictions.get(impact.service, ("not modelled", "")),
-            impact.text,
-            impact.share,
-            impact.proof,
-        )
-        for impact in impacts
-    )
-    horizon = humanize_duration(setup.scenario.horizon)
-    caption = f"The replay over {horizon}, and lower bounds from the evidence. {BUDGET}"
-    headings = ("service", "predicted outage (90 %)", "median", "logged", "error budget")
-    yield from (replace(table, source=(REPLAY,)) for table in build_table(caption, headings, comparisons))
-    if setup.finding is None:
-        return
-    evidence = (*setup.finding.proof[:1], REPLAY)
-    yield Statement(
-        f"Scenario: {simulation.faults}. It models one uninterrupted fault, without other faults or operator actions."
-        " Its times come from the logs, so agreement with them does not confirm the cause.",
-        evidence,
-    )
-    if setup.is_open_ended:
-        yield Statement("No end was logged, so the fault lasts until the simulation ends.", evidence)
 
 
 def convert_entries(entries: Iterable[Entry]) -> tuple[Block, ...]:

@@ -5,16 +5,14 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 
 from meshlab.base.reporting.blocks import Statement
 from meshlab.base.units import humanize_duration
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.formatting import join_names, summarize_names
-from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.episodes.signs import describe_without_episode
 from meshlab.incident.impact.assessment import assess_impact
-from meshlab.incident.impact.service import Impact
+from meshlab.incident.impact.service import Impact, format_duration
 from meshlab.incident.rank.scenario import has_spec
 from meshlab.incident.rank.stated import describe_together
 from meshlab.incident.record import Incident
@@ -47,7 +45,6 @@ from meshlab.incident.report.from_logs.replicas import list_outages
 from meshlab.incident.report.from_logs.summary import (
     Summary,
     Times,
-    brief,
     covered,
     format_error_suffix,
     list_confirmed,
@@ -68,7 +65,6 @@ from meshlab.simulate.scenario.scenario import Fault
 
 MAX_CONSEQUENCES = 3
 MAX_OBJECTS = 6
-LOG_MARGIN_S = 60.0
 SAME_START_S = 30.0
 MAX_HEADLINE_CAUSE = 140
 """A cause with more characters is left to its own section."""
@@ -86,10 +82,7 @@ def collect_facts(
     assessment = assess_impact(incident, summary)
     impacts = assessment.services
     lanes = build_lanes(summary, list(numbered(summary).items()))
-    times = Times(summary)
-    start, end = period(summary, LOG_MARGIN_S)
     recording = incident.recorded_timeline
-    consequences = _list_consequences(episode, summary)
     milestones = list_milestones(incident, summary, impacts)
     replayed = simulation if isinstance(simulation, CauseSimulation) else None
     faults: Sequence[Fault] = ()
@@ -128,20 +121,12 @@ def collect_facts(
         onset=onset,
         earliest=assessment.period[0] if assessment.period and (is_stated or recording) else -math.inf,
         milestones=milestones,
-        format_time=lambda time: times(format_rfc3339(time)),
         cause_notes=(
-            *_describe_cause(summary, consequences),
+            *_describe_cause(summary),
             *(list_observer_caveats(incident.topology, recording) if recording else ()),
         ),
         actions=list_actions(incident, summary, simulation),
-        counterfactuals=simulation.tried,
-        counterfactual_notes=replayed.counterfactual_notes if replayed else "",
         details=list_detail_sections(incident, summary, impacts, simulation, lanes),
-        log_rows=tuple(
-            row
-            for row in incident.rows
-            if row.dated and start <= row.time <= end and row.kind not in ("command", "sample")
-        ),
         simulations=replayed.descriptions if replayed else {},
         comparison=replayed.comparison if replayed else None,
         lanes=lanes,
@@ -172,7 +157,6 @@ def list_actions(
         text = f"undo the {trigger['action']} of {trigger['object']}"
         undo = [Action("now", text, "it is the likely trigger", tuple(trigger["proof"]), (trigger["undo"],))]
     advice = list_advice_actions(summary["ranking"], is_resolved=bool(selected(summary).get("resolved")))
-    advice = [*advice, *_list_suggested_advice(summary)]
     preventive = list_preventive_actions(simulation.tried or ())
     if list_outages(summary):
         faults = (FAULTS.get(cause["fault"]) for cause in summary["ranking"]["causes"][:1])
@@ -180,20 +164,6 @@ def list_actions(
             Action("prevent", fault.advice.prevent) for fault in faults if fault and fault.advice.prevent
         ]
     return arrange_actions((*undo, *advice, *preventive), written)
-
-
-def _list_suggested_advice(summary: Summary) -> list[Action]:
-    """Return the advice for a ranked cause of high confidence, if only stated faults have displaced it."""
-    episode = selected(summary)
-    automatic = episode.get("automatic") or {}
-    first = next(iter(automatic.get("causes", ())), None)
-    is_displaced = episode.get("statement", {}).get("faults") and not has_stated_cause(summary)
-    if not (is_displaced and first and first["role"] == "cause" and first["confidence"] == "high"):
-        return []
-    if any(cause["name"] == first["name"] for cause in episode["rejected"]):
-        return []
-    actions = list_advice_actions({**automatic, "decide_by": []}, is_resolved=True)
-    return [replace(action, why=f"the evidence suggests: {first['name']}") for action in actions]
 
 
 def _describe_evidence(incident: Incident, summary: Summary) -> str:
@@ -307,7 +277,7 @@ def _describe_period(summary: Summary, onset: float | None) -> str:
     earlier = (
         f", or earlier ({summarize_names(episode['truncated'], 1)} wrapped)" if episode["truncated"] else ""
     )
-    duration = f", and lasted at least {humanize_duration(duration_s)}" if duration_s else ""
+    duration = f", and lasted at least {format_duration(duration_s)}" if duration_s else ""
     return f"The symptoms began at {Times(summary)(format_rfc3339(onset))} UTC{earlier}{duration}."
 
 
@@ -348,7 +318,7 @@ def _describe_impact(
     else:
         yield from (
             Statement(f"{outage.describe(summary, clock.format_time)}.", outage.states[0].evidence[:1])
-            for outage in outages
+            for outage in sorted(outages, key=lambda outage: outage.states[0].start)
         )
     failing = [] if selected(summary).get("resolved") else list(_describe_failing_objects(summary))
     yield from failing
@@ -383,26 +353,7 @@ def _describe_failing_objects(summary: Summary) -> Iterator[Statement]:
         yield Statement(f"Connections fail from: {summarize_names(list(clients), MAX_OBJECTS)}.")
 
 
-def _list_consequences(episode: Incident, summary: Summary) -> list[IncidentFinding]:
-    """Return the first finding of each kind and component that the ranking attributes to the first cause."""
-    chain = [link for cause in summary["ranking"]["causes"][:1] for link in cause["chain"][1:]]
-    links = {(link["kind"], "--".join(link["components"])) for link in chain}
-    first_by_link: dict[tuple[str, str], IncidentFinding] = {}
-    for finding in episode.findings:
-        if (finding.kind, finding.component) in links:
-            first_by_link.setdefault((finding.kind, finding.component), finding)
-    return list(first_by_link.values())
-
-
-def _describe_cause(summary: Summary, consequences: Sequence[IncidentFinding]) -> Iterator[Statement]:
+def _describe_cause(summary: Summary) -> Iterator[Statement]:
     for cause in summary["ranking"]["causes"][:1]:
-        if cause["confidence_evidence"] and not list_confirmed(summary["ranking"]):
-            yield Statement(f"Basis: {'; '.join(cause['confidence_evidence'])}.")
-        if cause.get("consequences"):
-            yield Statement(
-                f"Failing as a result: {summarize_names(cause['consequences'], MAX_CONSEQUENCES)}."
-            )
-        elif consequences:
-            shown = consequences[:MAX_CONSEQUENCES]
-            rest = f"; and {len(consequences) - len(shown)} more" if len(consequences) > len(shown) else ""
-            yield Statement(f"It led to: {'; '.join(brief(finding.text) for finding in shown)}{rest}.")
+        if consequences := cause.get("consequences"):
+            yield Statement(f"Failing as a result: {summarize_names(consequences, MAX_CONSEQUENCES)}.")

@@ -139,10 +139,6 @@ class CauseSimulation:
         return any("internet" in side for side in sides) and not any(origin.is_outside for origin in origins)
 
     @property
-    def counterfactual_notes(self) -> str:
-        return f"{self.leaders} Savings in fewer than half of the replicates are not shown. {self.independence}".strip()
-
-    @property
     def independence(self) -> str:
         """What is assumed about the causes of several faults; empty for a single one."""
         if self.setup.shared:
