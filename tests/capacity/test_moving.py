@@ -78,7 +78,9 @@ def follow_path(cluster: meshlab.Cluster, search, folder: Path) -> None:
     assert figures["usd_per_month"] == pytest.approx(path["usd_per_month"].iloc[-1])
 
 
-@pytest.mark.parametrize("seed", [3, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in (1, 5, 9))])
+@pytest.mark.parametrize(
+    "seed", [2, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in (5, 7, 10, 12))]
+)
 def test_each_stage_of_a_generated_design_passes_check(seed: int, tmp_path: Path) -> None:
     cluster = generate_design(seed)
     follow_path(cluster, cluster.explore(horizon="3mo"), tmp_path)
