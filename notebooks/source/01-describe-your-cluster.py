@@ -43,7 +43,7 @@ editor = cluster.widget("../out")
 editor
 
 # %% [markdown]
-# The editor compares each edit with the saved design. **Save** shows the difference before it writes `cluster.yaml`.
+# The editor compares each edit with the loaded design. **Save** shows the difference, and **Confirm** writes it.
 # After saving, run `meshlab.load()` again in each open notebook.
 #
 # ## Edit it in Python

@@ -14,11 +14,12 @@ from ipywidgets import Widget
 
 import meshlab
 from meshlab import Cluster, InputError, State
+from meshlab.api.editor import panel
 from meshlab.api.editor.fields import choose_copy_name
 from meshlab.api.editor.panel import DesignEditor
-from meshlab.api.editor.purchases import render_purchases
 from meshlab.views.panels import whatif
 from meshlab.views.panels.components.panel import STALE_CSS_CLASS
+from meshlab.views.panels.components.purchases import render_purchases
 from support.clock import WAIT_TIMEOUT_S
 from support.diagram import click, list_targets
 
@@ -28,6 +29,7 @@ SAMPLES = 200
 @pytest.fixture(autouse=True)
 def few_samples(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[None]:
     monkeypatch.setattr(whatif.WhatIfPanel, "samples", SAMPLES)
+    monkeypatch.setattr(panel, "render_purchases", lambda *_: "")
     monkeypatch.chdir(tmp_path)
     yield
     for thread in threading.enumerate():
@@ -133,57 +135,71 @@ def test_invalid_value_is_reported_and_changes_nothing(name: str, key: str, valu
     assert editor._form.inputs[key].value == value
 
 
-def test_removing_a_failed_machine_forgets_the_failure() -> None:
-    editor = open_editor(make_shop())
-    click(editor.failures.diagram, "worker-1")
-    editor._form.remove_button.click()
-    assert "worker-1" not in editor.cluster and editor.failures.down == ()
+def test_an_experiment_is_saved_only_once_it_is_adopted() -> None:
+    editor = open_editor(meshlab.load(meshlab.reference().save("cluster.yaml")))
+    editor.set_sliders(distance=20.0, workers=2)
+    submit(editor, "tron", {"requests-per-second": "3000"})
+    edited = editor.original.update("tron", requests_per_second=3000)
+    assert meshlab.load(editor.save()) == edited
+    editor.adopt()
+    assert len(editor.cluster.workers) == 5 and editor.what_if.answer == editor.what_if.base
+    editor.undo()
+    assert editor.cluster == edited
 
 
-def test_slider_changes_are_saved_and_undone_together() -> None:
-    editor = open_editor()
-    for workers in (1, 2):
-        editor._sliders[-1].value = workers
-    editor.set_sliders(growth=2.0)
-    assert len(meshlab.load(editor.save("more.yaml")).workers) == 5
-    submit(editor, "worker-5", {"memory": "256GiB"})
-    assert len(editor.cluster.workers) == 5 and editor._sliders[-1].value == 0
-    editor.undo()
-    assert editor._sliders[-1].value == 2
-    editor.undo()
-    assert editor.cluster is editor.original
-    assert (editor._sliders[-1].value, editor.change.growth) == (0, 2.0)
+def test_a_double_click_on_save_only_asks_and_a_typed_value_stops_it() -> None:
+    editor = open_editor(meshlab.load(meshlab.reference().save("cluster.yaml")))
+    submit(editor, "tron", {"requests-per-second": "3000"})
+    for _ in range(2):
+        editor._save_button.click()
+    assert "requests-per-second: 3000" in editor._message.value
+    editor._form.inputs["requests-per-second"].value = "1234"
+    editor._form.choose("worker-1")
+    for button in (editor._confirm_button, editor._save_button, editor._confirm_button):
+        button.click()
+    assert "Not saved" in editor._message.value and "peak requests/s of tron" in editor._form.note.value
+    assert meshlab.load() == editor.original
+
+
+def test_a_removal_names_the_lost_replica_and_a_second_click_removes_nothing() -> None:
+    editor = open_editor(meshlab.load("hardened"))
+    editor._form.choose("worker-1")
+    for _ in range(2):
+        editor._form.remove_button.click()
+    assert editor.cluster == editor.original.remove("worker-1")
+    assert "workload solana: worker-1 removed from machines; replicas 2 → 1" in editor._message.value
+
+
+@pytest.mark.parametrize("name", ["geth", "acme", "tron-proxy"])
+def test_a_client_provider_or_proxy_fails_like_a_machine(name: str) -> None:
+    cluster = meshlab.reference().update("dc-1", provider="acme").update("tron", proxy={"retries": 1})
+    failures = cluster.fail().widget()
+    failures.widget()
+    assert name in list_targets(failures.diagram)
+    click(failures.diagram, name)
+    assert failures.describe() == cluster.fail(name).title == cluster.fail(name).widget().describe()
+    assert State.DOWN in failures.states.values() and name in failures.html()
 
 
 def test_capacity_widget_keeps_its_inputs_and_saves_extra_workers() -> None:
     cluster = meshlab.reference().with_inputs(prices=[{"item": "omni", "price": "1200 USD/year"}])
     editor = cluster.capacity(growth=2.0, horizon="12mo", samples=SAMPLES).widget()
     editor.set_sliders(workers=2)
-    assert (editor.change.growth, editor.months) == (2.0, 12)
+    editor.adopt()
+    assert (editor.what_if.change.growth, editor.what_if.months) == (2.0, 12)
     assert editor.compare().to_frame()["fully_priced"].all()
     assert len(meshlab.load(editor.save()).workers) == 5
-
-
-def test_save_asks_before_replacing_a_file(tmp_path: Path) -> None:
-    spec = make_shop().save(tmp_path / "lab.yaml")
-    editor = open_editor(meshlab.load(spec))
-    assert editor.file == spec
-    for count in (3, 4):
-        editor._form.copy_button.click()
-        editor._save_button.click()
-        assert f"worker-{count + 1}" in editor._message.value and len(meshlab.load(spec).workers) == count
-        editor._save_button.click()
-        assert len(meshlab.load(spec).workers) == count + 1
 
 
 def test_an_edit_or_an_outside_change_cancels_the_confirmation() -> None:
     spec = make_shop().save("lab.yaml")
     editor = open_editor(meshlab.load(spec))
-    for _ in range(2):
-        editor._form.copy_button.click()
-        editor._save_button.click()
-    spec.write_text(spec.read_text() + "# mine\n")
+    for button in (editor._form.copy_button, editor._save_button, editor._form.copy_button):
+        button.click()
+    editor._confirm_button.click()
     editor._save_button.click()
+    spec.write_text(spec.read_text() + "# mine\n")
+    editor._confirm_button.click()
     assert 'role="alert"' in editor._message.value and len(meshlab.load(spec).workers) == 3
 
 
@@ -213,7 +229,7 @@ def test_click_does_not_wait_for_the_comparison(monkeypatch: pytest.MonkeyPatch)
         gate.wait(WAIT_TIMEOUT_S)
         raise InputError.single("prices.csv", "unreadable")
 
-    monkeypatch.setattr(editor._worker, "_compute", fail_slowly)
+    monkeypatch.setattr(editor._outputs._worker, "_compute", fail_slowly)
     editor._form.copy_button.click()
     assert started.wait(WAIT_TIMEOUT_S)
     click(editor.failures.diagram, "worker-4")
@@ -270,13 +286,18 @@ def test_compare_rejects_anything_but_labelled_clusters(designs: Any) -> None:
 
 
 @pytest.mark.long
-def test_purchases_follow_the_edits() -> None:
+def test_purchases_follow_the_edits(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(panel, "render_purchases", render_purchases)
     editor = open_editor(meshlab.starter())
     assert editor.settle()
     before = editor._purchases.value
     editor.edit(editor.cluster.add_machine("worker-3", like="worker-2"))
     assert editor.settle()
-    assert before != editor._purchases.value == render_purchases(editor.cluster.topology, editor.horizon, 1.0)
+    assert (
+        before
+        != editor._purchases.value
+        == render_purchases(editor.cluster.topology, editor.what_if.horizon, 1.0)
+    )
 
 
 @pytest.mark.long

@@ -10,11 +10,11 @@ import pytest
 from ipywidgets import Widget
 
 import meshlab
-from meshlab.api.editor.panel import DesignEditor
 from meshlab.model import Distribution
 from meshlab.model.profiles.clients import get_deployment
 from meshlab.model.spec import data_file
 from meshlab.review.blockers import list_blockers
+from meshlab.views.panels.components.outputs import BackgroundOutputs
 
 WAN = "us-east-1--dc-1"
 GETH = "ethereum/client-go:v1.17.12"
@@ -79,7 +79,7 @@ def test_the_bill_of_two_racks_matches_arithmetic():
 
 
 def test_the_editor_builds_the_same_cluster(monkeypatch):
-    monkeypatch.setattr(DesignEditor, "_show_results", lambda _: None)
+    monkeypatch.setattr(BackgroundOutputs, "submit", lambda *_: None)
     expected = build_two_racks()
     editor = meshlab.load().widget()
     editor.widget()
@@ -112,7 +112,7 @@ def test_the_editor_builds_the_same_cluster(monkeypatch):
     )
     submit("hoodi", storage="600GB")
     editor._save_button.click()
-    editor._save_button.click()
+    editor._confirm_button.click()
     assert meshlab.load() == expected
     assert get_bill(meshlab.load()).equals(get_bill(expected))
 

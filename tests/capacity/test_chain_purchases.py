@@ -11,7 +11,6 @@ import pytest
 
 import meshlab
 from fakes.priced_clusters import DAY, make_busy_reference, make_cloud, make_lab
-from meshlab.api.editor.purchases import render_purchases
 from meshlab.capacity.cost import monthly_cost
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.pool_totals import compute_pool_totals
@@ -21,6 +20,7 @@ from meshlab.capacity.forecast import fits
 from meshlab.capacity.purchasing.schedule import build_schedule
 from meshlab.capacity.report import capacity_plan, compute_answers, html
 from meshlab.model.hardware.instances import find_smallest_aws_instance, instance_types
+from meshlab.views.panels.components.purchases import render_purchases
 from support.forecasts import forecast
 from support.single_replicas import accept_single_replicas
 

@@ -101,18 +101,17 @@ def test_zero_growth_never_exhausts_resources() -> None:
 
 
 @pytest.mark.parametrize(
-    "change",
+    ("change", "load"),
     [
-        Change(),
-        Change(growth=0.5),
-        Change(load=120.0),
-        Change(load=900.0, distance=6.0),
-        Change(growth=3.0, load=40.0, workers=2),
+        (Change(), 0.0),
+        (Change(growth=0.5), 120.0),
+        (Change(distance=6.0), 900.0),
+        (Change(growth=3.0, workers=2), 40.0),
     ],
 )
-def test_cached_result_matches_fresh_models(change: Change) -> None:
+def test_cached_result_matches_fresh_models(change: Change, load: float) -> None:
     design = apply_change(reference(), change)
-    conditions = Conditions(YEAR, change.growth, change.load, samples=300)
+    conditions = Conditions(YEAR, change.growth, load, samples=300)
     result = EvaluatedDesign(resolve_change(DESIGN, change.design), conditions)
     assert result.services == availability(design, top=1)
     assert result.cost == monthly_cost(design, samples=300)[-1]
@@ -120,5 +119,5 @@ def test_cached_result_matches_fresh_models(change: Change) -> None:
     resources = forecast_with_growth(design, horizon=YEAR, growth=change.growth, samples=300)
     assert sorted(result.resources, key=repr) == sorted(resources, key=repr)
     assert result.measure_latencies(REQUESTS) == [
-        latency(design, kind, load=change.load, samples=300) for kind in REQUESTS
+        latency(design, kind, load=load, samples=300) for kind in REQUESTS
     ]

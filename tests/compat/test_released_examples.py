@@ -29,8 +29,11 @@ _CONTRIBUTING_GUIDE = "docs/contributing.md"
 """Its examples are edits of meshlab's own source, which the promise to users does not cover."""
 _REMOVED_PATTERN = re.compile(r"meshlab site |--(half-width|crews|open-psa)\b")
 """The changelog announces the removal of these features."""
-_FORMER_OUTPUT, _ANNOUNCED_OUTPUT = "]\n'degraded'", "]\n'up'"
-"""The changelog announces that a chain which has lost a replica, and fails no requests, is up."""
+_ANNOUNCED_CHANGES = {
+    "]\n'degraded'": "]\n'up'",
+    "set_sliders(workers=1)\n": "set_sliders(workers=1)\n>>> editor.adopt()\n",
+}
+"""The changelog announces that a chain which fails no requests is up, and that an experiment must be adopted."""
 
 pytestmark = [
     pytest.mark.long,
@@ -92,7 +95,9 @@ def test_a_released_example_runs(release: str, block: CodeBlock, tmp_path, monke
     elif block.language == "python":
         doc_runner.run_snippet(_continue_first_example(release, block), monkeypatch)
     else:
-        text = block.text.replace(_FORMER_OUTPUT, _ANNOUNCED_OUTPUT)
+        text = block.text
+        for former, announced in _ANNOUNCED_CHANGES.items():
+            text = text.replace(former, announced)
         session = doctest.DocTestParser().get_doctest(text, {}, block.name, block.document, block.line)
         assert not doctest.DocTestRunner().run(session).failed
 

@@ -11,10 +11,8 @@ from ipywidgets import Widget
 
 from meshlab.model.spec import reference
 from meshlab.views.panels import failures as failure_panel
-from meshlab.views.panels import whatif as whatif_panel
 from meshlab.views.panels.components.heap import freeze_heap
 from meshlab.views.panels.failures import FailurePanel
-from meshlab.views.panels.whatif import WhatIfPanel
 
 
 @pytest.fixture(autouse=True)
@@ -71,25 +69,16 @@ def test_already_frozen_heap_stays_frozen() -> None:
         gc.unfreeze()
 
 
-def test_panel_updates_freeze_heap(monkeypatch: pytest.MonkeyPatch) -> None:
-    counts: dict[str, int] = {}
-    render_answer = whatif_panel.render_result
+def test_a_click_freezes_the_heap(monkeypatch: pytest.MonkeyPatch) -> None:
+    counts: list[int] = []
     evaluate = failure_panel.build_headline
 
-    def slider(*args: object, **kwargs: object) -> str:
-        counts["slider"] = count_tracked_objects()
-        return render_answer(*args, **kwargs)  # type: ignore[arg-type]
-
     def toggle(*args: object) -> object:
-        counts["toggle"] = count_tracked_objects()
+        counts.append(count_tracked_objects())
         return evaluate(*args)  # type: ignore[arg-type]
 
-    panel = WhatIfPanel(reference())
     failures = FailurePanel(reference())
-    panel.widget()
-    monkeypatch.setattr(whatif_panel, "render_result", slider)
     monkeypatch.setattr(failure_panel, "build_headline", toggle)
     total = count_tracked_objects()
-    panel._sliders[2].value = 100.0
     failures.set("master-1", True)
-    assert max(counts.values()) < total / 4, (counts, total)
+    assert max(counts) < total / 4, (counts, total)

@@ -127,17 +127,16 @@ def test_superseded_result_is_not_shown() -> None:
 def test_concurrent_slider_changes_all_apply(cluster: Topology) -> None:
     panel = WhatIfPanel(cluster)
     panel.widget()
-    growth, _, load, _, workers = panel._sliders
+    traffic, growth, _, _, workers = panel._sliders.values()
     for iteration in range(1, 6):
         run_concurrently(
             lambda iteration=iteration: setattr(growth, "value", 1.0 + 0.1 * iteration),
-            lambda iteration=iteration: setattr(load, "value", 20.0 * iteration),
+            lambda iteration=iteration: setattr(traffic, "value", iteration),
             lambda iteration=iteration: setattr(workers, "value", iteration % 3),
         )
-        assert panel.change == Change(
-            pytest.approx(1.0 + 0.1 * iteration), 20.0 * iteration, 1.0, iteration % 3
-        )
-        assert panel._results.value == render_result(panel.answer, panel.base)
+        assert panel.change == Change(pytest.approx(1.0 + 0.1 * iteration), iteration, 1.0, iteration % 3)
+    assert panel.settle()
+    assert panel._results.value == render_result(panel.answer, panel.base)
 
 
 def test_concurrent_failure_toggles_all_apply(cluster: Topology) -> None:

@@ -21,12 +21,13 @@ from meshlab.model import Topology
 from meshlab.model.spec import reference
 from meshlab.simulate.latency import latency
 from meshlab.views.interval_bar import render_interval_bar
+from meshlab.views.panels import whatif
 from meshlab.views.panels.components.background import LatestRequestWorker
 from meshlab.views.panels.whatif import WhatIfPanel
 from meshlab.views.plots.plan_figures import HOP_STYLES, get_figure_factories
 from meshlab.views.plots.plan_files import write_plans
 from meshlab.views.state_badges import render_png
-from meshlab.views.whatif_tables import get_verdict, list_warnings, render_result
+from meshlab.views.whatif_tables import get_verdict, render_result
 from support.clock import WAIT_TIMEOUT_S
 
 
@@ -38,7 +39,9 @@ def cluster() -> Topology:
 @pytest.fixture(scope="module")
 def redundant_cluster() -> Topology:
     """A design with N+1 capacity, the lack of which would be the first statement at every setting."""
-    return meshlab.load("hardened").update("tron", max_requests_per_second=150).topology
+    return (
+        meshlab.load("hardened").update("tron", requests_per_second=50, max_requests_per_second=150).topology
+    )
 
 
 @pytest.fixture(scope="module")
@@ -47,27 +50,30 @@ def plan_results(cluster: Topology) -> Answers:
 
 
 @pytest.fixture(autouse=True)
-def widget_cleanup() -> Iterator[None]:
+def widget_cleanup(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.setattr(whatif, "render_purchases", lambda *_: "")
     yield
+    for thread in threading.enumerate():
+        if thread.name == "meshlab-later":
+            thread.join(WAIT_TIMEOUT_S)
     Widget.close_all()
 
 
 def test_sliders_update_affected_results(cluster: Topology) -> None:
     panel = WhatIfPanel(cluster)
     panel.widget()
-    growth, months, load, delay, workers = panel._sliders
-    first = panel._results.value
-    growth.value = 2.0
-    halved = years(panel.base.resources[0].days_left.mid / 2)
-    assert halved in panel._results.value and panel._results.value != first
-    months.value = 120
-    assert "within 120 months" in panel._results.value
-    load.value = 600.0
-    assert "requests fail: vault-write" in panel._results.value and "✖ tron" in panel._results.value
-    delay.value = 80.0
+
+    def move(slider: str, value: float) -> str:
+        panel._sliders[slider].value = value
+        assert panel.settle()
+        return panel._results.value
+
+    assert years(panel.base.resources[0].days_left.mid / 2) in move("growth", 2.0)
+    assert "within 120 months" in move("months", 120)
+    move("distance", 80.0)
     assert panel.change.distance == pytest.approx(20.0)
-    workers.value = 1
-    assert f"+{money(panel.answer.cost.monthly.mid - panel.base.cost.monthly.mid)}" in panel._results.value
+    results = move("workers", 1)
+    assert f"+{money(panel.answer.cost.monthly.mid - panel.base.cost.monthly.mid)}" in results
     panel.reset()
     assert panel.answer == panel.base
     assert panel.describe_changes() == "current design"
@@ -86,15 +92,17 @@ def test_a_pod_that_no_node_accepts_is_no_shortage_in_the_panel_either() -> None
     assert not verdict.text.startswith("Does not fit")
 
 
-def test_growth_changes_the_verdict_and_load_adds_a_warning(redundant_cluster: Topology) -> None:
+def test_traffic_loads_the_chains_which_come_first(redundant_cluster: Topology) -> None:
     panel = WhatIfPanel(redundant_cluster)
     panel.set_sliders(months=12)
     assert get_verdict(panel.answer).symbol != "✖"
-    assert "✖" not in {warning.symbol for warning in list_warnings(panel.answer)}
-    panel.set_sliders(months=24, growth=4.0, load=600.0)
-    verdict = get_verdict(panel.answer)
-    assert verdict.symbol == "✖" and f"✖ {verdict.text[:12]}" in panel.html()
-    assert list_warnings(panel.answer)[0].symbol == "✖"
+    panel.set_sliders(traffic=4.0)
+    verdict, markup = get_verdict(panel.answer), panel.html()
+    assert verdict.symbol == "✖" and "tron" in verdict.text
+    assert "50 → 200" in markup and "17 % → 67 %" in markup
+    assert re.findall('<table[^>]* class="([a-z-]+)', markup)[:2] == ["meshlab-chains", "meshlab-peak"]
+    with pytest.raises(InputError, match="at least 1"):
+        panel.set_sliders(traffic=0.5)
 
 
 def test_baseline_latency_matches_capacity_plan(cluster: Topology) -> None:
@@ -104,11 +112,12 @@ def test_baseline_latency_matches_capacity_plan(cluster: Topology) -> None:
 def test_sliders_follow_programmatic_changes(cluster: Topology) -> None:
     panel = WhatIfPanel(cluster)
     panel.widget()
-    panel.set_sliders(growth=8.0, load=400.0, distance=2.0, workers=1)
-    assert [slider.value for slider in panel._sliders] == [8.0, 24, 400.0, pytest.approx(8.0), 1]
+    panel.set_sliders(growth=8.0, traffic=4.0, distance=2.0, workers=1)
+    assert [slider.value for slider in panel._sliders.values()] == [4.0, 8.0, 24, pytest.approx(8.0), 1]
     assert panel.change.growth == 8.0
     panel.reset()
-    assert [slider.value for slider in panel._sliders] == [1.0, 24, 0.0, pytest.approx(4.0), 0]
+    assert [slider.value for slider in panel._sliders.values()] == [1.0, 1.0, 24, pytest.approx(4.0), 0]
+    assert panel.settle()
     assert panel._results.value == render_result(panel.base, panel.base) and panel.answer == panel.base
 
 
@@ -177,7 +186,7 @@ def test_background_export_writes_current_design(
     panel._start_export()
     assert started.wait(WAIT_TIMEOUT_S)
     assert '<progress value="3" max="20"' in panel._status.value and panel._export_button.disabled
-    panel._sliders[0].value = 2.0
+    panel._sliders["growth"].value = 2.0
     assert panel.change.growth == 2.0
     gate.set()
     panel._writer.join(120)

@@ -1,9 +1,9 @@
-"""HTML for what-if results: the verdict on capacity, followed by capacity, latency, downtime and cost tables."""
+"""HTML for what-if results: the verdict on capacity, and tables of the chains, capacity, latency, downtime and cost."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from meshlab.base.messages.sanitize import join_truncated
@@ -26,13 +26,18 @@ from meshlab.capacity.report.formatting import (
     span,
     years,
 )
+from meshlab.model import State
 from meshlab.simulate.availability.exact.services import MINUTES_PER_YEAR
 from meshlab.simulate.latency import REQUESTS, Latency
 from meshlab.simulate.paths.hops import format_failed_share
+from meshlab.simulate.verdict.row import LossRow
 from meshlab.views.interval_bar import render_interval_bar
-from meshlab.views.shortlist import MAX_WORKLOADS
+from meshlab.views.shortlist import MAX_WORKLOADS, put_chains_first
+
+type _CellsByChain = Mapping[str, Sequence[str]]
 
 _MAX_RESOURCE_ROWS = 5
+_CONTROL_PLANE_REQUESTS = [request for request in REQUESTS if request != "chain-rpc"]
 _LEGEND = "Bar: 90 % interval; line: estimate; circle: before the change; dashed: planning horizon."
 _GOOD, _WARNING, _BAD = "●", "▲", "✖"
 
@@ -57,12 +62,8 @@ def get_verdict(result: EvaluatedDesign) -> Statement:
 
 def list_warnings(result: EvaluatedDesign) -> list[Statement]:
     """Return what the verdict does not cover, but must not be missed in the tables."""
-    warnings = []
-    latencies = result.measure_latencies(REQUESTS)
-    if failing := [latency.request for latency in latencies if latency.saturated or latency.failing]:
-        warnings.append(Statement(_BAD, f"At this load, requests fail: {join_truncated(failing, 4)}"))
     verdict = get_verdict(result).text
-    warnings += [Statement(_WARNING, text) for text in result.headroom.sentences if text != verdict]
+    warnings = [Statement(_WARNING, text) for text in result.headroom.sentences if text != verdict]
     riskiest = max(result.resources, key=lambda resource: resource.within_horizon, default=None)
     if riskiest and riskiest.within_horizon > NOTABLE_RISK:
         risk = f"within {span(result.conditions.horizon_s)} is {share(riskiest.within_horizon)}"
@@ -79,6 +80,8 @@ def list_warnings(result: EvaluatedDesign) -> list[Statement]:
 def render_result(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
     """Render the results as HTML, showing the baseline wherever it differs."""
     tables = (
+        render_chains(result.chains, baseline.chains),
+        _render_requests(result, baseline),
         _render_pools(result) + _render_capacity(result, baseline),
         _render_latency(result, baseline),
         _render_availability(result, baseline),
@@ -98,16 +101,40 @@ def render_result(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
 
 def render_chains(chains: Sequence[ChainSummary], baseline: Sequence[ChainSummary]) -> str:
     """Render one row for each chain. A value that differs from the baseline is bold, and follows the old one."""
-    old_cells = {chain.workload.name: chain.format_cells() for chain in baseline}
+    new, old = ({chain.workload.name: chain.format_cells() for chain in side} for side in (chains, baseline))
+    return _render_changed_rows("meshlab-chains", "", HEADINGS, new, old)
+
+
+def _render_requests(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
+    new, old = (
+        {name: _format_requests(row) for name, row in design.table.settle().items()}
+        for design in (result, baseline)
+    )
+    headings = ("requests/s", "load", "failed requests", "p99")
+    return _render_changed_rows("meshlab-peak", "At the peak, with nothing down", headings, new, old)
+
+
+def _format_requests(row: LossRow) -> tuple[str, ...]:
+    rate = f"{row.chain.rate:,.0f}" if row.chain.rate else "unknown"
+    if not row.is_available:
+        return rate, "✖ down", format_failed_share(row.failed_fraction), "–"
+    if row.load is None:
+        return rate, "unknown", "unknown", "unknown"
+    p99 = milliseconds(row.measure_p99_s()) if row.state is State.UP else "–"
+    return rate, f"{100 * row.load:,.0f} %", format_failed_share(row.failed_fraction), p99
+
+
+def _render_changed_rows(
+    css_class: str, caption: str, headings: Sequence[str], new: _CellsByChain, old: _CellsByChain
+) -> str:
     rows = []
-    for chain in chains:
-        cells = chain.format_cells()
-        pairs = zip(old_cells.get(chain.workload.name, cells), cells, strict=True)
+    for name, cells in new.items():
         changes = (
-            new if new == old else Cell(f"{old} → {new}", style="font-weight:700") for old, new in pairs
+            after if after == before else Cell(f"{before} → {after}", style="font-weight:700")
+            for before, after in zip(old.get(name, cells), cells, strict=True)
         )
-        rows.append((chain.workload.name, *changes))
-    return keep_dates_whole(html_table("meshlab-chains", "", ["chain", *HEADINGS], rows)) if rows else ""
+        rows.append((name, *changes))
+    return keep_dates_whole(html_table(css_class, caption, ["chain", *headings], rows)) if rows else ""
 
 
 def _render_pools(result: EvaluatedDesign) -> str:
@@ -162,9 +189,11 @@ def _render_capacity(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
 
 
 def _render_latency(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
-    baseline_latencies = {latency.request: latency for latency in baseline.measure_latencies(REQUESTS)}
+    baseline_latencies = {
+        latency.request: latency for latency in baseline.measure_latencies(_CONTROL_PLANE_REQUESTS)
+    }
     rows: list[tuple[str | Cell, ...]] = []
-    for latency in result.measure_latencies(REQUESTS):
+    for latency in result.measure_latencies(_CONTROL_PLANE_REQUESTS):
         bar = _to_cell(_render_latency_bar(latency, baseline_latencies.get(latency.request)))
         cause = f"✖ {latency.saturated} saturated" if latency.saturated else latency.dominant
         if latency.failing and not latency.saturated:
@@ -173,7 +202,7 @@ def _render_latency(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
             (latency.request, milliseconds(latency.p50.value), milliseconds(latency.p99.value), bar, cause)
         )
     headings = ["request", "p50", "p99", "p50 to p99: 1 to 1,000 ms", "largest contributor"]
-    return html_table("meshlab-requests", "Request latency", headings, rows) if rows else ""
+    return html_table("meshlab-requests", "Latency of the control plane", headings, rows) if rows else ""
 
 
 def _render_latency_bar(latency: Latency, previous: Latency | None) -> str:
@@ -191,7 +220,7 @@ def _render_latency_bar(latency: Latency, previous: Latency | None) -> str:
 
 def _render_availability(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
     rows: list[tuple[str | Cell, ...]] = []
-    services = list(result.services.items())
+    services = [(name, result.services[name]) for name in put_chains_first(result.topology, result.services)]
     caption = "Expected downtime"
     if len(services) > MAX_WORKLOADS:
         caption += f" of the worst {MAX_WORKLOADS} of {len(services):,} services"

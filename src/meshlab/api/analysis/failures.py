@@ -314,4 +314,4 @@ class SteadyState(Result):
         from meshlab.views.panels.failures import FailurePanel
 
         arguments.require_widgets()
-        return FailurePanel(self._outcome.design.spec, self.down, stopped=self.stopped)
+        return FailurePanel(self._outcome.design.spec, self._outcome.named, stopped=self.stopped)

@@ -1,4 +1,4 @@
-"""Show what saving changes in a spec. A notebook stores this, so values that may hold a secret are hidden."""
+"""Show what an edit or a save changes in a spec. A notebook stores this, so possible secrets are hidden."""
 
 from __future__ import annotations
 
@@ -9,10 +9,35 @@ from html import escape
 import yaml
 
 from meshlab.base.masking.text import mask_text
+from meshlab.base.messages.sanitize import join_truncated
+from meshlab.model import Topology
+from meshlab.provision.plan.changes import Change
+from meshlab.provision.run.spec_edits import compare_specs
 
 _PRIVATE_KEYS = ("patches", "args", "consensus-args", "initial-data")
 _STYLE = "max-height:240px;overflow:auto;white-space:pre-wrap;word-break:normal;font:12px/1.3 monospace"
 _BACKGROUNDS = {"+": "rgba(0,160,0,.15)", "-": "rgba(220,0,0,.15)"}
+
+
+def describe_edit(before: Topology, after: Topology) -> list[str]:
+    """Return a line for each component that differs. Those with the same differences share one."""
+    phrases: dict[str, list[str]] = {}
+    for change in compare_specs(before, after):
+        phrases.setdefault(change.component, []).append(_describe_change(change))
+    components: dict[str, list[str]] = {}
+    for component, texts in phrases.items():
+        components.setdefault("; ".join(texts), []).append(component)
+    return [f"{join_truncated(names)}: {text}" for text, names in components.items()]
+
+
+def _describe_change(change: Change) -> str:
+    if change.action == "edit":
+        return f"{change.field} {change.before or 'not set'} → {change.after or 'not set'}"
+    if not change.field:
+        return "added" if change.action == "add" else "removed"
+    if change.action == "add":
+        return f"{change.after} added to {change.field}"
+    return f"{change.before} removed from {change.field}"
 
 
 def render_difference(old: str, new: str) -> str:

@@ -83,6 +83,7 @@ class FailureMethods(AnalysedDesign):
         >>> import meshlab
         >>> editor = meshlab.reference().widget()
         >>> editor.set_sliders(workers=1)
+        >>> editor.adopt()
         >>> len(editor.cluster.workers)
         4
         """

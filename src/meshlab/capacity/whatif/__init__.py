@@ -1,4 +1,4 @@
-"""What-if changes of growth, load, inter-site latency and worker count."""
+"""What-if changes of growth, traffic, inter-site latency and worker count."""
 
 from meshlab.capacity.whatif.change import Change, apply_change
 

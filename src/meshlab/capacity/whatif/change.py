@@ -6,7 +6,9 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 
 from meshlab.capacity.explore.workers import add_worker
-from meshlab.model import Link, Machine, Topology
+from meshlab.model import InputError, Link, Machine, Topology
+from meshlab.model.components.settings import DemandStep
+from meshlab.model.imported_chains import list_chains
 from meshlab.model.resolved_design import ResolvedDesign, resolve
 
 
@@ -14,19 +16,23 @@ from meshlab.model.resolved_design import ResolvedDesign, resolve
 class Change:
     """The adjustable parameters of a what-if analysis.
 
-    ``growth`` multiplies all growth rates. ``load`` is the rate per second of each request type. ``distance``
-    multiplies inter-site latency. ``workers`` is the number of added workers; each copies an existing worker
-    and runs another replica of its chain nodes.
+    ``growth`` multiplies all growth rates. ``traffic`` multiplies the demand on the chains, or without chains
+    on the applications. ``distance`` multiplies inter-site latency. ``workers`` is the number of added workers; each
+    copies an existing worker and runs another replica of its chain nodes.
     """
 
     growth: float = 1.0
-    load: float = 0.0
+    traffic: float = 1.0
     distance: float = 1.0
     workers: int = 0
 
+    def __post_init__(self) -> None:
+        if self.traffic < 1:
+            raise InputError.single("traffic", "must be at least 1", "edit `requests-per-second` for less")
+
     @property
     def design(self) -> Change:
-        """The part of the change that affects the topology."""
+        """The part that a design can adopt. Growth and traffic are assumptions."""
         return Change(distance=self.distance, workers=self.workers)
 
 
@@ -43,7 +49,7 @@ def get_max_inter_site_latency(topology: Topology) -> float:
 
 
 def apply_change(topology: Topology, change: Change) -> Topology:
-    """Return the topology after a change. Growth and load do not affect it.
+    """Return the topology after a change. Growth and traffic do not affect it.
 
     Examples
     --------
@@ -65,7 +71,12 @@ def apply_change(topology: Topology, change: Change) -> Topology:
 @lru_cache(maxsize=32)
 def resolve_change(design: ResolvedDesign, change: Change) -> ResolvedDesign:
     """Return a design after a change. It is the same object each time, so its cached figures are reused."""
-    return resolve(apply_change(design.spec, change), design.day)
+    topology = apply_change(design.spec, change)
+    if change.traffic != 1:
+        chains = tuple(chain.name for chain in list_chains(topology))
+        step = DemandStep(design.day.isoformat(), change.traffic, chains)
+        topology = replace(topology, demand=(*topology.demand, step))
+    return resolve(topology, design.day)
 
 
 def _clone_worker(topology: Topology, worker: Machine) -> Topology:

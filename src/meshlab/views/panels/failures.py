@@ -1,4 +1,4 @@
-"""A panel in which a click fails a zone, machine or link, and a table shows the effect on services."""
+"""A panel in which a click fails a component, a client or a provider, and a table shows the effect on services."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from meshlab.views.shortlist import (
 from meshlab.views.state_badges import make_state_cell, render_png
 from meshlab.views.topology.drawing import mark_outcome
 from meshlab.views.topology.plot import plot_topology
-from meshlab.views.topology.services import count_connected
+from meshlab.views.topology.services import count_connected, list_common_causes
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
@@ -72,11 +72,15 @@ class FailurePanel(Panel):
         self.topology = topology
         self._failed_components = set(down)
         for name in self._failed_components:
-            topology[name]  # raises UnknownComponent
+            self._check_name(name)
         self._stopped_by_service = stopped or {}
         self.diagram: Diagram | None = None  # None until the widgets are built
         self._notes = self._list_notes()
         self._evaluate()
+
+    def _check_name(self, name: str) -> None:
+        if name not in list_common_causes(self.topology):
+            self.topology[name]  # raises UnknownComponent
 
     @property
     def down(self) -> tuple[str, ...]:
@@ -86,7 +90,7 @@ class FailurePanel(Panel):
     @synchronized
     def set(self, name: str, failed: bool) -> None:
         """Mark a component as failed or healthy, and update the display."""
-        self.topology[name]  # raises UnknownComponent
+        self._check_name(name)
         (self._failed_components.add if failed else self._failed_components.discard)(name)
         self._update()
 
@@ -104,7 +108,8 @@ class FailurePanel(Panel):
     def set_topology(self, topology: Topology) -> None:
         """Show another design with the same failures, as far as their components still exist."""
         self.topology = topology
-        self._failed_components = {name for name in self._failed_components if name in topology}
+        causes = list_common_causes(topology)
+        self._failed_components = {name for name in self.down if name in topology or name in causes}
         self._notes = self._list_notes()
         if self.diagram is not None:
             self.diagram.set_topology(topology)
@@ -176,7 +181,7 @@ class FailurePanel(Panel):
         return tuple(
             machine.name
             for machine in machines
-            if not {machine.name, machine.host, machine.zone, machine.site} & self._failed_components
+            if not {machine.name, machine.host, machine.zone, machine.site}.intersection(self._outcome.down)
         )
 
     def picture(self) -> bytes:
@@ -256,7 +261,7 @@ class FailurePanel(Panel):
     def _refresh(self) -> None:
         if self.diagram is not None:
             self.diagram.show(
-                self._diagram_states,
+                self._diagram_states | dict.fromkeys(self.down, State.DOWN),
                 self.describe(),
                 failed=self._failed_components,
                 verdict=self._list_effects(),

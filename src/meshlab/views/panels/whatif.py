@@ -1,13 +1,17 @@
-"""The what-if panel, with sliders for growth, planning horizon, load, inter-site delay and workers."""
+"""The what-if panel, with sliders for growth, planning horizon, traffic, inter-site delay and workers."""
 
 from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from html import escape
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
+import ipywidgets as widgets
+
+from meshlab.base.errors import MeshlabError
 from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
 from meshlab.capacity.report.formatting import span
 from meshlab.capacity.whatif.change import Change, get_max_inter_site_latency, resolve_change
@@ -15,15 +19,14 @@ from meshlab.model import Topology
 from meshlab.model.resolved_design import resolve
 from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
 from meshlab.views.links import render_link
-from meshlab.views.panels.components.heap import freeze_heap
+from meshlab.views.panels.components.outputs import BackgroundOutputs
 from meshlab.views.panels.components.panel import Panel, synchronized
+from meshlab.views.panels.components.purchases import render_purchases
 from meshlab.views.progress_bar import render_progress_bar
 from meshlab.views.state_badges import render_status
 from meshlab.views.whatif_tables import get_verdict, render_result
 
 if TYPE_CHECKING:
-    import ipywidgets as widgets
-
     from meshlab.capacity.progress import Progress
     from meshlab.views.plots.plan_files import WrittenPlan
 
@@ -33,11 +36,14 @@ MAX_EXTRA_WORKERS = 3
 NO_CHANGES = "current design"
 EXPORT_PROGRESS_LABEL = f"computing {DEFAULT_SAMPLE_COUNT:,} Monte Carlo samples"
 
+type _Experiment = tuple[EvaluatedDesign, EvaluatedDesign]
+"""The design with the sliders' changes, and without them."""
+
 
 class WhatIfPanel(Panel):
-    """Sliders that show how changes affect availability, latency, capacity and cost.
+    """An experiment on a design: sliders, and their effect on the chains, capacity, latency, downtime and cost.
 
-    The design editor extends this panel.
+    The panel owns the experiment, and never changes the design. The design editor embeds it.
 
     Parameters
     ----------
@@ -71,7 +77,8 @@ class WhatIfPanel(Panel):
         self.seed = seed
         self.change = Change()
         self.months = DEFAULT_MONTHS
-        self._original = topology  # a subclass that edits the design replaces `topology`
+        self._edits: Sequence[str] = ()
+        self._outputs: BackgroundOutputs[_Experiment] | None = None  # None until the widgets are built
         self._syncing_controls = False  # true while code sets the sliders, whose events are then ignored
         self._writer: threading.Thread | None = None  # runs the latest export
 
@@ -82,73 +89,52 @@ class WhatIfPanel(Panel):
 
     @property
     def base(self) -> EvaluatedDesign:
-        """The original design, with the sliders at their defaults."""
+        """The design with the sliders at their defaults."""
         conditions = Conditions(DEFAULT_MONTHS * SECONDS_PER_MONTH, samples=self.samples, seed=self.seed)
-        return EvaluatedDesign(resolve(self._original), conditions)
+        return EvaluatedDesign(resolve(self.topology), conditions)
 
     @property
     @synchronized
     def answer(self) -> EvaluatedDesign:
         """The design at the current sliders. Its figures are computed when they are read."""
-        change = self.change
-        conditions = Conditions(
-            self.horizon, change.growth, change.load, samples=self.samples, seed=self.seed
-        )
-        return EvaluatedDesign(resolve_change(resolve(self.topology), change.design), conditions)
+        conditions = Conditions(self.horizon, self.change.growth, samples=self.samples, seed=self.seed)
+        changed = resolve_change(resolve(self.topology), replace(self.change, growth=1.0))
+        return EvaluatedDesign(changed, conditions)
 
     @synchronized
-    def set_sliders(
-        self,
-        *,
-        growth: float | None = None,
-        months: int | None = None,
-        load: float | None = None,
-        distance: float | None = None,
-        workers: int | None = None,
-    ) -> None:
-        """Set the given sliders and update the results. None leaves a slider unchanged.
+    def set_topology(self, topology: Topology, edits: Sequence[str]) -> None:
+        """Repeat the experiment on another design. An exported plan names the `edits` that led to it."""
+        self.topology = topology
+        self._edits = edits
+        self._refresh()
 
-        `growth` multiplies growth rates, `months` is the horizon, `load` is in requests per second, `distance`
-        multiplies inter-site latency, and `workers` counts extra workers.
-        """
-        current = self.change
-        change = Change(
-            current.growth if growth is None else growth,
-            current.load if load is None else load,
-            current.distance if distance is None else distance,
-            current.workers if workers is None else workers,
-        )
-        self.months = self.months if months is None else months
-        with freeze_heap():
-            self._set_change(change)
-            self._refresh()
-
-    def _set_change(self, change: Change) -> None:
-        self.change = change
+    @synchronized
+    def set_sliders(self, *, months: int | None = None, **settings: float) -> None:
+        """Set the planning horizon, or any field of `Change`, and update the results."""
+        self.change = replace(self.change, **settings)  # type: ignore[arg-type]
+        self.months = months or self.months
+        self._refresh()
 
     def reset(self) -> None:
-        """Reset all sliders."""
-        self.set_sliders(growth=1.0, months=DEFAULT_MONTHS, load=0.0, distance=1.0, workers=0)
+        """End the experiment."""
+        self.set_sliders(months=DEFAULT_MONTHS, **vars(Change()))
+
+    def settle(self) -> bool:
+        """Wait until the results are displayed; return False on a timeout."""
+        return self._outputs is None or self._outputs.settle()
 
     def _sync_controls(self) -> None:
         """Move any slider that differs from the current settings."""
-        change = self.change
-        self._baseline_delay_ms = self._measure_delay_ms()
-        self._delay_slider.disabled = not self._baseline_delay_ms
-        values = (
-            change.growth,
-            self.months,
-            change.load,
-            change.distance * self._baseline_delay_ms,
-            change.workers,
-        )
+        delay_ms = self._measure_delay_ms()
+        values = vars(self.change) | {"months": self.months, "distance": self.change.distance * delay_ms}
+        self._sliders["distance"].disabled = not delay_ms
+        self._adopt_button.disabled = self.change.design == Change()
         self._syncing_controls = True
         try:
-            for slider, value in zip(self._sliders, values, strict=True):
-                slider.min = min(slider.min, value)
-                slider.max = max(slider.max, value)
-                if abs(slider.value - value) > 1e-9:
-                    slider.value = value
+            for name, slider in self._sliders.items():
+                slider.min = min(slider.min, values[name])
+                slider.max = max(slider.max, values[name])
+                slider.value = round(values[name], 9)
         finally:
             self._syncing_controls = False
 
@@ -156,14 +142,13 @@ class WhatIfPanel(Panel):
         return round(1000 * get_max_inter_site_latency(self.topology), 3)
 
     @synchronized
-    def _on_slider_change(self, **settings: Any) -> None:
-        if not self._syncing_controls:
-            self.set_sliders(**settings)
-
-    @synchronized
-    def _on_delay_change(self, delay_ms: float) -> None:
-        if self._baseline_delay_ms:
-            self._on_slider_change(distance=round(delay_ms, 3) / self._baseline_delay_ms)
+    def _on_slider_change(self, name: str, value: float) -> None:
+        if self._syncing_controls:
+            return
+        if name == "distance":  # The slider shows the delay, and the experiment has its factor.
+            delay_ms = self._measure_delay_ms()
+            value = round(value, 3) / delay_ms if delay_ms else 1.0
+        self.set_sliders(**{name: round(value, 9)})  # type: ignore[arg-type]
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
@@ -200,7 +185,6 @@ class WhatIfPanel(Panel):
             answer.resolved.spec,
             horizon=answer.conditions.horizon_s,
             growth=answer.conditions.growth,
-            load=answer.conditions.load,
             samples=samples,
             seed=self.seed,
             progress=progress,
@@ -211,87 +195,52 @@ class WhatIfPanel(Panel):
         return write_plans(results, files, design=self.design, note=note, progress=progress)
 
     def describe_changes(self) -> str:
-        """Describe the current changes."""
-        return format_change(self.change)
+        """Describe the edits of the design, and then the experiment."""
+        return ", ".join([*self._edits, *list_settings(self.change)]) or NO_CHANGES
 
     def _build(self) -> Sequence[widgets.Widget]:
-        import ipywidgets as widgets
+        return self.build_view()
 
-        make_layout = widgets.Layout
-        style = {"description_width": "190px"}
-        wide_layout = make_layout(width="460px")
-        slider_options: dict[str, Any] = {"style": style, "layout": wide_layout, "continuous_update": True}
-        self._baseline_delay_ms = self._measure_delay_ms()
-        growth = widgets.FloatSlider(
-            value=1.0,
-            min=0.0,
-            max=5.0,
-            step=0.1,
-            description="data growth multiplier",
-            readout_format=".1f",
-            **slider_options,
+    @synchronized
+    def build_view(self, on_adopt: Callable[[], None] | None = None) -> list[widgets.Widget]:
+        """Create the sliders and the results. With `on_adopt`, a button offers to keep the experiment."""
+        max_delay_ms = max(100.0, 2 * self._measure_delay_ms())
+        self._sliders = {
+            "traffic": widgets.FloatSlider(min=1, max=10, step=0.1, description="traffic multiplier"),
+            "growth": widgets.FloatSlider(min=0, max=5, step=0.1, description="data growth multiplier"),
+            "months": widgets.IntSlider(min=3, max=120, step=3, description="planning horizon (months)"),
+            "distance": widgets.FloatSlider(
+                min=0.5, max=max_delay_ms, step=0.5, description="inter-site delay (ms, one way)"
+            ),
+            "workers": widgets.IntSlider(min=0, max=MAX_EXTRA_WORKERS, description="extra workers"),
+        }
+        for name, slider in self._sliders.items():
+            slider.style.description_width = "190px"
+            slider.layout.width = "460px"
+            slider.observe(lambda change, name=name: self._on_slider_change(name, change["new"]), "value")
+        reset_button = _create_button("Reset", "end the experiment", self.reset)
+        self._adopt_button = _create_button(
+            "Add to the design", "make the extra workers and the delay an edit", on_adopt
         )
-        months = widgets.IntSlider(
-            value=DEFAULT_MONTHS,
-            min=3,
-            max=120,
-            step=3,
-            description="planning horizon (months)",
-            **slider_options,
+        self._export_button = _create_button(
+            "Export the plan", "write capacity-plan.html and capacity-plan.md", self._start_export
         )
-        load = widgets.FloatSlider(
-            value=0.0,
-            min=0.0,
-            max=2000.0,
-            step=20.0,
-            description="load (requests/s)",
-            readout_format=".0f",
-            **slider_options,
-        )
-        delay = widgets.FloatSlider(
-            value=self._baseline_delay_ms,
-            min=min(0.5, self._baseline_delay_ms),
-            max=max(100.0, 2 * self._baseline_delay_ms),
-            step=0.5,
-            description="inter-site delay (ms, one way)",
-            readout_format=".1f",
-            disabled=not self._baseline_delay_ms,
-            **slider_options,
-        )
-        workers = widgets.IntSlider(
-            value=0, min=0, max=MAX_EXTRA_WORKERS, description="extra workers", **slider_options
-        )
-        growth.observe(lambda change: self._on_slider_change(growth=change["new"]), names="value")
-        months.observe(lambda change: self._on_slider_change(months=change["new"]), names="value")
-        load.observe(lambda change: self._on_slider_change(load=change["new"]), names="value")
-        delay.observe(lambda change: self._on_delay_change(change["new"]), names="value")
-        workers.observe(lambda change: self._on_slider_change(workers=change["new"]), names="value")
-        self._delay_slider = delay
-        self._sliders = (growth, months, load, delay, workers)
-        reset_button = widgets.Button(
-            description="Reset", tooltip="reset all sliders", layout=make_layout(width="auto")
-        )
-        reset_button.on_click(lambda _: self.reset())
-        self._export_button = widgets.Button(
-            description="Export the plan",
-            tooltip="write capacity-plan.html and capacity-plan.md",
-            layout=make_layout(width="auto"),
-        )
-        self._export_button.on_click(lambda _: self._start_export())
         self._status = widgets.HTML()
-        self._results = widgets.HTML()
-        buttons = widgets.HBox(
-            [reset_button, self._export_button, self._status], layout=make_layout(flex_flow="row wrap")
-        )
-        return [widgets.VBox([*self._sliders, buttons]), self._results]
+        buttons = [reset_button, self._adopt_button, self._export_button]
+        self._outputs = BackgroundOutputs(lambda experiment: render_result(*experiment), _render_orders)
+        self._results, orders = self._outputs.widgets
+        self._refresh()
+        return [
+            *self._sliders.values(),
+            widgets.HBox([*buttons, self._status], layout={"flex_flow": "row wrap"}),
+            self._results,
+            orders.add_class("meshlab-purchases"),
+        ]
 
     def _refresh(self) -> None:
-        if self._container is not None:
+        if self._outputs is not None:
             self._sync_controls()
-            self._show_results()
-
-    def _show_results(self) -> None:
-        self._results.value = render_result(self.answer, self.base)
+            self._outputs.submit((self.answer, self.base))
 
     @synchronized
     def _start_export(self) -> None:
@@ -303,8 +252,6 @@ class WhatIfPanel(Panel):
         self._writer.start()
 
     def _run_export(self) -> None:
-        from meshlab.base.errors import MeshlabError
-
         changes = self.describe_changes()
         self._show_status(render_progress_bar(EXPORT_PROGRESS_LABEL, 0, 0))
         try:
@@ -332,15 +279,32 @@ class WhatIfPanel(Panel):
         )
 
 
-def format_change(change: Change) -> str:
-    """List the settings that differ from the current design."""
+def _create_button(label: str, tooltip: str, action: Callable[[], None] | None) -> widgets.Button:
+    """Return a button. Without an action, it is hidden."""
+    button = widgets.Button(description=label, tooltip=tooltip, layout={"width": "auto"})
+    if action:
+        button.on_click(lambda _: action())
+    else:
+        button.layout.display = "none"
+    return button
+
+
+def _render_orders(experiment: _Experiment) -> str:
+    answer, base = experiment
+    if answer == base:
+        return ""
+    return render_purchases(answer.resolved.spec, answer.conditions.horizon_s, answer.conditions.growth)
+
+
+def list_settings(change: Change) -> list[str]:
+    """Describe each setting that differs from the design."""
     descriptions = []
     if change.growth != 1:
         descriptions.append(f"growth x {change.growth:g}")
-    if change.load:
-        descriptions.append(f"{change.load:g} requests/s")
+    if change.traffic != 1:
+        descriptions.append(f"traffic x {change.traffic:g}")
     if change.distance != 1:
         descriptions.append(f"inter-site latency x {change.distance:.3g}")
     if change.workers:
         descriptions.append(f"{change.workers} more worker{'s' if change.workers > 1 else ''}")
-    return ", ".join(descriptions) or NO_CHANGES
+    return descriptions

@@ -6,6 +6,7 @@ from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.units import humanize_bandwidth, humanize_size
 from meshlab.model import Component, Link, Machine, RaftGroup, Site, Zone
 from meshlab.model.components import Host, LoadBalancer, Uplink, Workload
+from meshlab.simulate.verdict.losses import list_failed_components
 from meshlab.views.topology.drawing import TopologyDrawer
 from meshlab.views.topology.links import describe_link
 from meshlab.views.topology.places import describe_site_type
@@ -33,6 +34,9 @@ def describe_components(drawer: TopologyDrawer) -> dict[str, list[str]]:
         *(topology[name] for name in topology.service_names),
     )
     details = {component.name: [component.name, *_describe(drawer, component)] for component in components}
+    for name, kind in drawer.common_causes.items():
+        stopped = join_truncated(list_failed_components(topology, [name]), _MAX_LISTED_NAMES)
+        details[name] = [name, kind, f"Its failure stops {stopped}"]
     for card in drawer.cards:
         if card.is_pool:
             members = join_truncated([machine.name for machine in card.machines], _MAX_LISTED_NAMES)

@@ -21,6 +21,7 @@ from meshlab.views.topology.services import (
     draw_other_components,
     draw_rails,
     draw_services,
+    list_common_causes,
     select_other_components,
     select_services,
     select_workloads,
@@ -44,7 +45,8 @@ class TopologyDrawer:
     list_services
         List the services whose state is known.
     list_healthy_components
-        List workloads, hosts, load balancers and links within a site even when healthy, so that they can be clicked.
+        List workloads, providers, clients, proxies, hosts, load balancers and links within a site even when healthy,
+        so that they can be clicked.
     show_pods
         Show where application pods normally run.
     marks
@@ -69,6 +71,7 @@ class TopologyDrawer:
         self._list_services = list_services
         self._list_healthy_components = list_healthy_components
         self._listed_workloads = select_workloads(topology) if list_healthy_components else []
+        self.common_causes = list_common_causes(topology) if list_healthy_components else {}
         self._drawn_links = list_drawn_links(topology)
         self._marks = marks or {}
 
@@ -102,6 +105,7 @@ class TopologyDrawer:
             topology, states, {*self._drawn_links, *services}, include_healthy=self._list_healthy_components
         )
         components += [name for name in self._listed_workloads if name not in services]
+        components += self.common_causes
         components += [name for name in self._marks if name not in components and not self._has_shape(name)]
         layout = compute_layout(
             topology,

@@ -8,6 +8,9 @@ from collections.abc import Collection, Mapping, Sequence
 from meshlab.model import RaftGroup, State, Topology
 from meshlab.model.components import LoadBalancer
 from meshlab.model.dependencies.edges import list_dependencies
+from meshlab.model.site_providers import list_site_providers
+from meshlab.model.tables.chain_clients import list_running_clients
+from meshlab.simulate.verdict.losses import list_proxies
 from meshlab.views import style
 from meshlab.views.shortlist import list_service_rows, most_affected
 from meshlab.views.topology.canvas import Canvas, measure_state_chip
@@ -126,6 +129,16 @@ def select_other_components(
         for index, name in enumerate(names)
         if index < healthy_limit or states.get(name, State.UP) is not State.UP
     ]
+
+
+def list_common_causes(topology: Topology) -> dict[str, str]:
+    """Return the kind of each provider, client and proxy, by name. These can fail, but are no components."""
+    kinds = {
+        "provider": list_site_providers(topology),
+        "client": list_running_clients(topology),
+        "proxy": list(list_proxies(topology)),
+    }
+    return {name: kind for kind, names in kinds.items() for name in names if name not in topology}
 
 
 def select_workloads(topology: Topology) -> list[str]:

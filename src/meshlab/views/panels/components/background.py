@@ -66,8 +66,9 @@ class LatestRequestWorker[RequestT, ResultT]:
                 self._process(request)
             except Exception as error:
                 with self._condition:
-                    self.error = error
-                    self._on_error(error)
+                    if not self._pending:
+                        self.error = error
+                        self._on_error(error)
 
     def _process(self, request: RequestT) -> None:
         result = self._compute(request)

@@ -150,7 +150,7 @@ class DiagramView {
     this.header = createHtml("div", { class: "meshlab-diagram-header" }, this.verdict);
     this.root = createHtml("div", { class: "meshlab-diagram-view" });
     this.root.append(this.createToolbar(), this.header, this.stage, this.inspector);
-    this.root.dataset.lmSuppressShortcuts = "true"; // stop JupyterLab from capturing keys
+    this.root.dataset.lmSuppressShortcuts = "true"; // stop JupyterLab from capturing keys; see heartbeat.js
     el.append(this.root);
     this.listenToPointer();
     this.listenToKeyboard();

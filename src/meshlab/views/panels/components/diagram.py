@@ -14,6 +14,8 @@ import traitlets
 from meshlab.base.messages.sanitize import join_truncated, sanitize_text
 from meshlab.base.units import humanize_duration
 from meshlab.model import Interval, State, Timeline, Topology
+from meshlab.simulate.scenario.kinds.table import KINDS
+from meshlab.simulate.verdict.losses import list_failed_components
 from meshlab.views.panels.components.playback import compute_pace
 from meshlab.views.shortlist import list_service_rows
 from meshlab.views.state_badges import STATE_SYMBOLS, make_state_cell
@@ -92,7 +94,13 @@ class Diagram(anywidget.AnyWidget):
         details = describe_components(self.drawer)
         with self.hold_sync():
             self.details = {name: list(map(sanitize_text, lines)) for name, lines in details.items()}
-            self.failable = [name for name in details if name in topology] if can_fail else []
+            self.failable = [name for name in details if self._can_fail(name)] if can_fail else []
+
+    def _can_fail(self, name: str) -> bool:
+        topology = self.drawer.topology
+        if name in topology:
+            return not KINDS["fail"].check_target(topology[name], topology)
+        return name in self.drawer.common_causes
 
     def show(
         self,
@@ -123,7 +131,8 @@ class Diagram(anywidget.AnyWidget):
             self.scene = annotations | self._draw(states, failed)
 
     def _draw(self, states: Mapping[str, State], failed: Collection[str]) -> dict[str, Any]:
-        focus = find_dependencies(self.drawer.topology, self.selected, states, failed)
+        topology = self.drawer.topology
+        focus = find_dependencies(topology, self.selected, states, list_failed_components(topology, failed))
         dependencies = {focus.name: list(map(sanitize_text, focus.describe()))} if focus else {}
         return encode_drawing(self.drawer.draw(states, focus)) | {"dependencies": dependencies}
 

@@ -1,4 +1,5 @@
 // Disables a panel and shows reconnection instructions while the kernel's heartbeat is missing.
+// Every panel has this widget, so it also adjusts the panel's keyboard and mouse input.
 const TIMEOUT_MS = 3000;
 const CHECK_INTERVAL_MS = 500;
 
@@ -23,6 +24,25 @@ function nameRegions(panel, regions) {
       part.setAttribute("aria-label", name);
     }
   }
+}
+
+// The parts of a panel that suppress JupyterLab's shortcuts still let through those with Ctrl, such as Ctrl+S.
+function passCommandKeys(event) {
+  const part = event.target.closest("[data-lm-suppress-shortcuts]");
+  if (!(event.ctrlKey || event.metaKey) || !event.currentTarget.contains(part)) return;
+  delete part.dataset.lmSuppressShortcuts;
+  setTimeout(() => (part.dataset.lmSuppressShortcuts = "true"));
+}
+
+// A click can move other controls under the pointer. The second click of a double click never presses those.
+function guardDoubleClicks(panel) {
+  let first = null;
+  const onClick = (event) => {
+    const button = event.target.closest("button");
+    if (event.detail <= 1) first = button;
+    else if (button && button !== first) event.stopPropagation();
+  };
+  panel.addEventListener("click", onClick, { capture: true });
 }
 
 function render({ model, el }) {
@@ -79,6 +99,8 @@ function render({ model, el }) {
     if (!observing) {
       observing = true;
       observer.observe(node, { childList: true, subtree: true });
+      node.addEventListener("keydown", passCommandKeys);
+      guardDoubleClicks(node);
     }
     addAccessibleNames();
     const timedOut = Date.now() - lastMessageAt > TIMEOUT_MS;

@@ -1,4 +1,4 @@
-"""The purchase schedule and the savings that the editor shows."""
+"""The purchase schedule and the savings that the editor and the what-if panel show."""
 
 from __future__ import annotations
 
