@@ -54,8 +54,8 @@ spike = {"name": "spike at 60 % load", "horizon": "10m", "faults": surges}
 busy.simulate(spike, replicates=1).plot_requests()
 
 # %% [markdown]
-# If requests go on failing after those 20 s, the replicas are still busy with those whose callers
-# have left.
+# A request counts when it arrives, so *served* exceeds the limit while a queue fills. If requests go on failing after
+# those 20 s, the replicas are still busy with those whose callers have left.
 #
 # ## The same spike, with retries
 #
@@ -74,19 +74,20 @@ retrying.simulate(spike | {"name": "spike with retries"}, replicates=1).plot_req
 #
 # ## The same retries, behind a proxy
 #
-# A proxy rejects at once what the replicas cannot take. This one allows each replica a quarter of a second of work.
+# A proxy rejects at once what the replicas cannot take. This one allows each replica a quarter of a second of work,
+# and adds no retries of its own.
 
 # %%
 import math
 
 protected = retrying
 for chain in followed:
-    proxy = {"max-in-flight": math.ceil(limits[chain] / 4), "retries": 1, "health-check": "2s"}
+    proxy = {"max-in-flight": math.ceil(limits[chain] / 4), "retries": 0, "health-check": "2s"}
     protected = protected.update(chain, proxy=proxy)
 protected.simulate(spike | {"name": "spike behind a proxy"}, replicates=1).plot_requests()
 
 # %% [markdown]
-# Compare the two counts in the title. If far fewer requests fail with the proxy, it has kept the queue short, and it
+# Only the proxy differs from the previous plot. If far fewer requests fail, it has kept the queue short, and it
 # belongs in your spec. If more fail, it rejects requests that would have succeeded after waiting: raise
 # `max-in-flight`, or do without it. A proxy adds no capacity.
 #
@@ -106,18 +107,18 @@ cluster.simulate({"name": "resync", "horizon": "4d", "faults": faults}, replicat
 #
 # ## Your turn: two failures at once
 #
-# The control plane is down for an hour. A quarter of an hour into that, the server fails too.
+# The control plane is down for an hour. A quarter of an hour into that, the server crashes as before.
 
 # %%
 faults = [{"at": "5m", "fail": node.name, "for": "1h"} for node in cluster.control_plane]
-faults += [{"at": "20m", "fail": server, "for": "2h"} for server in worst.values()]
-both = {"name": "control plane, then server", "horizon": "3h", "faults": faults}
-cluster.simulate(both, replicates=5).plot_requests()
+faults += [{"at": "20m", "fail": server, "for": "20m"} for server in worst.values()]
+both = {"name": "control plane, then server", "horizon": "2h", "faults": faults}
+cluster.simulate(both, replicates=20).plot_requests()
 
 # %% [markdown]
 # Compare this with the first plot. Only the control plane can remove a dead pod from its Service, so a failover waits
-# for it, unless a proxy has its own health checks. To see the difference, run the same faults on `busy`, which has no
-# proxy, and on `protected`.
+# for it, unless a proxy has its own health checks. To see the difference, run the same faults on `retrying` and
+# on `protected`, which differ only in the proxy.
 #
 # [Requests to a chain](../docs/requests.md) explains the model. The next notebook searches for the replicas, sites,
 # clients and proxies that fail the fewest requests for their price.

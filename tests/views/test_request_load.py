@@ -35,6 +35,16 @@ def test_the_plot_draws_the_frame():
     assert {line.get_label() for line in latency.lines} == {"p50", "p99"}
 
 
+def test_the_plot_explains_a_served_rate_above_the_limit():
+    cluster = meshlab.load("hardened").update("tron", requests_per_second=1200, max_requests_per_second=1000)
+    faults = [{"at": "1m", "load": "tron", "times": 3, "for": "20s"}]
+    result = cluster.simulate({"name": "spike", "horizon": "10m", "faults": faults}, replicates=1)
+    rates, _ = result.plot_requests("tron").axes
+    [limit] = (line for line in rates.lines if line.get_label() == "limit of all replicas")
+    assert result.requests()["served_per_s"].max() > limit.get_ydata()[0] == 2000
+    assert any("queued" in text.get_text() for text in rates.get_legend().get_texts())
+
+
 def test_the_plot_leaves_out_the_requests_that_time_out_in_any_case():
     cluster = meshlab.load("hardened")
     for chain in ("ethereum", "tron"):

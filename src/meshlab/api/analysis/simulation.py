@@ -327,7 +327,7 @@ class Simulation(Result):
         self, service: str | None = None, ax: Axes | None = None
     ) -> Figure | Axes | NotApplicable:
         """Draw `requests` for one chain, on `ax` or on a new figure. By default it shows those that fail the most."""
-        from meshlab.views.plots.request_load import MAX_CHAINS, plot_request_load
+        from meshlab.views.plots.request_load import plot_request_load
 
         courses = self._courses_by_workload
         if not courses:
@@ -336,9 +336,8 @@ class Simulation(Result):
             raise UnknownComponent(service, courses, "chain")
         by_default = list_failing(self._courses.values()) or list(self._courses.values())
         shown = [courses[service]] if service else by_default
-        rows = {course.chain.name: list(course.iter_rows()) for course in shown[:MAX_CHAINS]}
         title = f"{self.scenario.name}, median run: {'; '.join(self._headline.iter_chain_clauses())}"
-        return finish_plot(plot_request_load(rows, title, ax), ax, self.title)
+        return finish_plot(plot_request_load(shown, title, ax), ax, self.title)
 
     def _fold_rows(self, frame: pd.DataFrame) -> Sequence[str]:
         affected = {course.chain.name for course in list_failing(self._courses.values())}

@@ -30,7 +30,7 @@ from meshlab.views.panels.components.panel import (
     synchronized,
 )
 from meshlab.views.pictures import Picture
-from meshlab.views.plots.request_load import MAX_CHAINS, plot_request_load
+from meshlab.views.plots.request_load import plot_request_load
 from meshlab.views.shortlist import (
     describe_omitted,
     describe_unaffected,
@@ -174,11 +174,10 @@ class ScenarioPanel(Panel):
     def _add_timeline(self, result: ScenarioPanelResult) -> ScenarioPanelResult:
         alt_text = f"Component states in a typical run of {result.request.scenario}"
         html = render_svg_image(self._plot(result), alt_text)
-        timeline = result.prediction.typical()
-        failing = [name for name, course in result.requests.items() if course.median_failed_s]
-        if rows := {name: list(result.requests[name].iter_rows(timeline)) for name in failing[:MAX_CHAINS]}:
+        if failing := [course for course in result.requests.values() if course.median_failed_s]:
             title = f"{result.request.scenario}: what users see in that run"
-            html += render_svg_image(plot_request_load(rows, title), title)
+            figure = plot_request_load(failing, title, timeline=result.prediction.typical())
+            html += render_svg_image(figure, title)
         return replace(result, timeline_html=html)
 
     def _show_result(self, result: ScenarioPanelResult) -> None:

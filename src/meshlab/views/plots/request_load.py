@@ -10,14 +10,16 @@ from meshlab.views import style
 from meshlab.views.plots.time_axis import format_time_axis
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Sequence
 
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-    from meshlab.simulate.requests.course import RequestRow
+    from meshlab.model import Timeline
+    from meshlab.model.chains.load import ChainLoad
+    from meshlab.simulate.requests.course import RequestCourse, RequestRow
 
-MAX_CHAINS = 3
+_MAX_CHAINS = 3
 """More columns than this are too narrow to read."""
 _SERVED_COLOUR = "#0072b2"
 _LATENCY_HEIGHT = 0.6
@@ -28,10 +30,16 @@ _TIME_INTERVALS = 12
 """How many labelled intervals fit across the figure."""
 
 
-def plot_request_load(rows: Mapping[str, Sequence[RequestRow]], title: str, ax: Axes | None = None) -> Figure:
-    """Draw one column for each chain. The caller's `ax` takes the first chain, with its latency below it."""
+def plot_request_load(
+    courses: Sequence[RequestCourse], title: str, ax: Axes | None = None, *, timeline: Timeline | None = None
+) -> Figure:
+    """Draw one column for each of the first chains, in the run of `timeline` or else the median run.
+
+    The caller's `ax` takes the first chain, with its latency below it.
+    """
     from matplotlib.figure import Figure
 
+    rows = [list(course.iter_rows(timeline)) for course in courses[:_MAX_CHAINS]]
     if ax is not None:
         figure = cast("Figure", ax.figure)
         columns = [(ax, ax.inset_axes((0.0, -0.08 - _LATENCY_HEIGHT, 1.0, _LATENCY_HEIGHT)))]
@@ -39,10 +47,10 @@ def plot_request_load(rows: Mapping[str, Sequence[RequestRow]], title: str, ax: 
         figure = Figure(figsize=(9.0, 4.2), layout="constrained", facecolor=style.BACKGROUND_COLOUR)
         columns = list(figure.subplots(2, len(rows), squeeze=False, height_ratios=(1.0, _LATENCY_HEIGHT)).T)
         figure.suptitle(title, x=0.01, ha="left", fontsize=10.5, color=style.TEXT_COLOUR, wrap=True)
-    span = _find_span([row for series in rows.values() for row in series])
-    for (name, series), (rates, latency) in zip(rows.items(), columns, strict=False):
-        rates.set_title(name, loc="left", fontsize=9.5, color=style.TEXT_COLOUR)
-        _draw_rates(rates, series)
+    span = _find_span([row for series in rows for row in series])
+    for course, series, (rates, latency) in zip(courses, rows, columns, strict=False):
+        rates.set_title(course.chain.name, loc="left", fontsize=9.5, color=style.TEXT_COLOUR)
+        _draw_rates(rates, series, course.chain.load)
         _draw_latency(latency, series)
         for axes in (rates, latency):
             format_time_axis(axes, *span, max_intervals=_TIME_INTERVALS // len(columns))
@@ -52,8 +60,19 @@ def plot_request_load(rows: Mapping[str, Sequence[RequestRow]], title: str, ax: 
             axes.spines[["top", "right"]].set_visible(False)
         rates.set_xlabel("")
         rates.tick_params(labelbottom=False)
-    for axes in columns[-1]:
-        axes.legend(loc="upper left", bbox_to_anchor=(1.0, 1.0), frameon=False, fontsize=8.5)
+    for row_of_axes in zip(*columns, strict=True):
+        handles = {
+            label: handle
+            for axes in row_of_axes
+            for handle, label in zip(*axes.get_legend_handles_labels(), strict=True)
+        }
+        row_of_axes[-1].legend(
+            handles=list(handles.values()),
+            loc="upper left",
+            bbox_to_anchor=(1.0, 1.0),
+            frameon=False,
+            fontsize=8.5,
+        )
     return figure
 
 
@@ -75,7 +94,7 @@ def _find_span(rows: Sequence[RequestRow]) -> tuple[float, float]:
     return max(first_s - margin_s, 0.0), min(last_s + margin_s, horizon_s)
 
 
-def _draw_rates(axes: Axes, rows: Sequence[RequestRow]) -> None:
+def _draw_rates(axes: Axes, rows: Sequence[RequestRow], load: ChainLoad) -> None:
     """Without a known rate, the requests are drawn in percent."""
     is_known = not math.isnan(rows[0].offered_per_s)
     offered = [row.offered_per_s if is_known else 100.0 for row in rows]
@@ -93,8 +112,16 @@ def _draw_rates(axes: Axes, rows: Sequence[RequestRow]) -> None:
         alpha=0.5,
         label="offered",
     )
-    # A request counts when it arrives. While a queue grows, more are served in the end than the replicas' limit.
-    axes.step(times, served, where="post", color=_SERVED_COLOUR, label="served, also\nafter queueing")
+    axes.step(times, served, where="post", color=_SERVED_COLOUR, label="served")
+    limit = (load.replica_limit or math.inf) * load.replicas
+    if is_known and max(offered) > limit:
+        axes.axhline(
+            limit, color=style.TEXT_COLOUR, linewidth=0.8, linestyle=":", label="limit of all replicas"
+        )
+    if is_known and max(served) > limit:  # A request counts when it arrives, even if it then waits.
+        queued = [max(rate, limit) for rate in served]
+        label = "above the limit: queued,\nand answered later"
+        axes.fill_between(times, limit, queued, step="post", color=_SERVED_COLOUR, alpha=0.3, label=label)
     axes.fill_between(times, failed, step="post", color=failure_colour, alpha=0.4, label="failed")
     # The outline keeps a failure of a second visible on an axis of hours.
     axes.step(times, failed, where="post", color=failure_colour, linewidth=1.0)
