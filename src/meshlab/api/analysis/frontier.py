@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 from meshlab.api.analysis.availability_tables import format_minutes
 from meshlab.api.result import build_frame, build_text_frame
-from meshlab.capacity.explore.chains.scores import ScoredDesign
 from meshlab.capacity.explore.exploration import Exploration
 from meshlab.capacity.explore.measures import DesignMeasurer, find_worst_service, is_worse
+from meshlab.capacity.explore.scoring.scores import ScoredDesign
 from meshlab.capacity.explore.voters import VoterMetrics
 from meshlab.simulate.availability.exact.services import MINUTES_PER_YEAR
 from meshlab.simulate.paths.hops import format_failed_share

@@ -6,8 +6,8 @@ from dataclasses import asdict
 from typing import Any
 
 from meshlab.api.analysis.frontier import DesignTables
-from meshlab.capacity.explore.chains.choice import describe_rule
-from meshlab.capacity.explore.chains.scores import ScoredDesign
+from meshlab.capacity.explore.scoring.choice import describe_rule
+from meshlab.capacity.explore.scoring.scores import ScoredDesign
 from meshlab.capacity.explore.sizing import size_workers
 from meshlab.simulate.availability.exact.services import MINUTES_PER_YEAR
 from meshlab.simulate.latency import Latency

@@ -22,16 +22,16 @@ from meshlab.base.units import humanize_duration
 from meshlab.capacity.cost import describe_price_fallbacks
 from meshlab.capacity.explore.chain_layouts import list_variable_chains
 from meshlab.capacity.explore.chain_servers import list_errors
-from meshlab.capacity.explore.chains.choice import (
+from meshlab.capacity.explore.exploration import Exploration, Variants
+from meshlab.capacity.explore.measures import DesignMeasurer, is_worse
+from meshlab.capacity.explore.scoring.choice import (
     SETTLED,
     Certainty,
     DesignSampler,
     claims_gain,
     describe_rule,
 )
-from meshlab.capacity.explore.chains.scores import ScoredDesign, is_slower
-from meshlab.capacity.explore.exploration import Exploration, Variants
-from meshlab.capacity.explore.measures import DesignMeasurer, is_worse
+from meshlab.capacity.explore.scoring.scores import ScoredDesign, is_slower
 from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
 from meshlab.model.assumptions.scope import PARTIAL_RESULT
 from meshlab.model.chains.load import describe_unknown_loads

@@ -1,6 +1,6 @@
 """Search for better designs, and for the changes that keep N+1 capacity.
 
-`chains.search` and `variants` generate the candidates of `explore`. `chains.scores` and `chains.choice` judge them.
+`chains.search` and `variants` generate the candidates of `explore`. `scoring.scores` and `scoring.choice` judge them.
 """
 
 from __future__ import annotations

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from meshlab.capacity.explore.chains.choice import MATERIAL, Certainty
-from meshlab.capacity.explore.chains.frontier import FRONTIER_TOLERANCE
-from meshlab.capacity.explore.chains.scores import ScoredDesign, Scorer
 from meshlab.capacity.explore.limits import Limits
+from meshlab.capacity.explore.scoring.choice import MATERIAL, Certainty
+from meshlab.capacity.explore.scoring.frontier import FRONTIER_TOLERANCE
+from meshlab.capacity.explore.scoring.scores import ScoredDesign, Scorer
 from meshlab.capacity.explore.sizing import Sizing
 from meshlab.capacity.explore.voters import VoterMetrics
 

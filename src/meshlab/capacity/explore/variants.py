@@ -15,9 +15,6 @@ from itertools import count
 from meshlab.capacity.cost.bill import sample_monthly_total
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.chain_layouts import list_variable_chains
-from meshlab.capacity.explore.chains.choice import assess_certainty, choose, claims_gain, get_figures
-from meshlab.capacity.explore.chains.frontier import select_frontier
-from meshlab.capacity.explore.chains.scores import ScoredDesign, Scorer, build_scorer
 from meshlab.capacity.explore.default_search import DefaultSearch, plan_default_search
 from meshlab.capacity.explore.designs import CURRENT_DESIGN_NAME, Design, generate_designs
 from meshlab.capacity.explore.dimensions import select_dimensions
@@ -32,6 +29,9 @@ from meshlab.capacity.explore.limits import (
     find_lost_quorums,
 )
 from meshlab.capacity.explore.measures import DAYS_PER_MONTH, DesignMeasurer, list_distinct_services
+from meshlab.capacity.explore.scoring.choice import assess_certainty, choose, claims_gain, get_figures
+from meshlab.capacity.explore.scoring.frontier import select_frontier
+from meshlab.capacity.explore.scoring.scores import ScoredDesign, Scorer, build_scorer
 from meshlab.capacity.explore.sizing import Sizing, size_workers
 from meshlab.capacity.explore.voters import list_unconnected_pairs, measure_voters
 from meshlab.capacity.explore.worker_change import count_unbilled_capacity

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from itertools import cycle
 from typing import TYPE_CHECKING, cast
 
-from meshlab.capacity.explore.chains.scores import ScoredDesign
 from meshlab.capacity.explore.exploration import Exploration
+from meshlab.capacity.explore.scoring.scores import ScoredDesign
 from meshlab.simulate.paths.hops import format_failed_share
 from meshlab.simulate.verdict.row import Status
 from meshlab.views import style

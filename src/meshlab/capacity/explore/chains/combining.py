@@ -15,9 +15,9 @@ from dataclasses import dataclass, replace
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.chain_layouts import ChainOptions, Layout
 from meshlab.capacity.explore.chain_placement import add_server
-from meshlab.capacity.explore.chains.fronts import Point, Tolerance, select_front
 from meshlab.capacity.explore.chains.local_search import ChainTrials, Trial, estimate_bill, without_chains
-from meshlab.capacity.explore.chains.scores import Scorer, rate_groups
+from meshlab.capacity.explore.scoring.fronts import Point, Tolerance, select_front
+from meshlab.capacity.explore.scoring.scores import Scorer, rate_groups
 from meshlab.model import Machine, Topology
 
 _STAGE_TOLERANCE = 0.01

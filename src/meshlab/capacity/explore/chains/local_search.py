@@ -23,9 +23,9 @@ from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.chain_fix import ChainPlanner
 from meshlab.capacity.explore.chain_layouts import ChainOptions, Layout, complete
 from meshlab.capacity.explore.chain_placement import without_vacated_workers
-from meshlab.capacity.explore.chains.fronts import Point, Tolerance, select_front
-from meshlab.capacity.explore.chains.scores import NO_WORSE, ChainScore, Scorer, Shortfall
 from meshlab.capacity.explore.moving.surcharge import estimate_moving_usd
+from meshlab.capacity.explore.scoring.fronts import Point, Tolerance, select_front
+from meshlab.capacity.explore.scoring.scores import NO_WORSE, ChainScore, Scorer, Shortfall
 from meshlab.capacity.explore.worker_change import NewReplica
 from meshlab.capacity.forecast.checks import ClusterDemand
 from meshlab.capacity.forecast.fits import fits

@@ -20,20 +20,12 @@ from typing import NamedTuple
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.chain_layouts import ChainOptions, Layout, complete, list_variable_chains
 from meshlab.capacity.explore.chain_servers import ServerCatalogue, list_errors
-from meshlab.capacity.explore.chains.choice import MATERIAL, assess_certainty, choose, get_figures
 from meshlab.capacity.explore.chains.combining import (
     Combination,
     combine,
     combine_cheapest,
     estimate_site_costs,
 )
-from meshlab.capacity.explore.chains.frontier import (
-    FRONTIER_TOLERANCE,
-    NEGLIGIBLE_SHARE,
-    USD_TOLERANCE,
-    select_frontier,
-)
-from meshlab.capacity.explore.chains.fronts import Point, Tolerance, select_front
 from meshlab.capacity.explore.chains.local_search import (
     ESTIMATE_SAMPLES,
     ChainTrials,
@@ -43,11 +35,19 @@ from meshlab.capacity.explore.chains.local_search import (
     list_shortages,
     scale_effort,
 )
-from meshlab.capacity.explore.chains.scores import ScoredDesign, Scorer, build_scorer, is_slower, rate_groups
 from meshlab.capacity.explore.designs import CURRENT_DESIGN_NAME
 from meshlab.capacity.explore.exploration import Exploration
 from meshlab.capacity.explore.limits import Limits
 from meshlab.capacity.explore.measures import DAYS_PER_MONTH
+from meshlab.capacity.explore.scoring.choice import MATERIAL, assess_certainty, choose, get_figures
+from meshlab.capacity.explore.scoring.frontier import (
+    FRONTIER_TOLERANCE,
+    NEGLIGIBLE_SHARE,
+    USD_TOLERANCE,
+    select_frontier,
+)
+from meshlab.capacity.explore.scoring.fronts import Point, Tolerance, select_front
+from meshlab.capacity.explore.scoring.scores import ScoredDesign, Scorer, build_scorer, is_slower, rate_groups
 from meshlab.capacity.forecast.checks import ClusterDemand
 from meshlab.capacity.progress import Progress, StepCounter
 from meshlab.model import Site, Topology

@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Container, Mapping
 
-from meshlab.capacity.explore.chains.fronts import Point, Tolerance, select_front
-from meshlab.capacity.explore.chains.scores import ScoredDesign, rate_groups
 from meshlab.capacity.explore.measures import NEGLIGIBLE_DOWNTIME
+from meshlab.capacity.explore.scoring.fronts import Point, Tolerance, select_front
+from meshlab.capacity.explore.scoring.scores import ScoredDesign, rate_groups
 
 USD_TOLERANCE = 0.002
 """A smaller share of the bill does not justify a change."""

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from meshlab.capacity.explore.chains.scores import NO_WORSE, ScoredDesign, Scorer, Shortfall
 from meshlab.capacity.explore.measures import NEGLIGIBLE_DOWNTIME, is_worse
+from meshlab.capacity.explore.scoring.scores import NO_WORSE, ScoredDesign, Scorer, Shortfall
 from meshlab.simulate.availability.uncertain_inputs import Draws, InputSampler, Measurement
 from meshlab.simulate.verdict.row import Status
 
