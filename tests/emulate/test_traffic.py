@@ -25,7 +25,7 @@ def list_as_ready(*machines: str) -> SimpleNamespace:
     return SimpleNamespace(items={"chains/tron-1": {"metadata": metadata, "endpoints": endpoints}})
 
 
-def count_statuses(monkeypatch, callers, listed, is_refused) -> dict[int, int]:
+def count_statuses(monkeypatch, callers, listed, is_refused, awaits_checks=False) -> dict[int, int]:
     """Send ten requests, one after another. The dead machine still lists both replicas."""
 
     async def exchange(source, host, port, request):
@@ -44,8 +44,10 @@ def count_statuses(monkeypatch, callers, listed, is_refused) -> dict[int, int]:
         }
         slices = {"dead": list_as_ready(*ADDRESSES), "alive": list_as_ready(*listed)}
         sender = traffic._Sender(SimpleNamespace(site=SimpleNamespace(machines=machines)), callers, slices)
-        for loop in sender._loops:
-            loop.cancel()
+        sender._loops[0].cancel()
+        while awaits_checks and "dead" in sender._checked:
+            await sender._route()
+            await asyncio.sleep(0)
         for _ in range(10):
             await sender._call(0)
         return {status.value: count for (_, status), count in sender._counts.items()}
@@ -72,3 +74,8 @@ def test_a_dead_replica_gets_its_share_until_it_is_removed(
     monkeypatch, settings, listed, is_refused, statuses
 ):
     assert count_statuses(monkeypatch, replace(CALLERS, **settings), listed, is_refused) == statuses
+
+
+def test_a_proxy_leaves_a_silent_replica_that_the_service_still_lists(monkeypatch):
+    callers = replace(CALLERS, check_interval_s=0.01)
+    assert count_statuses(monkeypatch, callers, ["alive", "dead"], False, awaits_checks=True) == {200: 10}

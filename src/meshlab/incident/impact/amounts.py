@@ -53,7 +53,7 @@ class Amounts:
         return np.asarray(np.concatenate(([False], self.is_gap, [False]))[self._locate(edges)])
 
     def _locate(self, edges: np.ndarray) -> np.ndarray:
-        return np.searchsorted(self.edges, (edges[:-1] + edges[1:]) / 2)
+        return np.asarray(np.searchsorted(self.edges, (edges[:-1] + edges[1:]) / 2))
 
 
 def convert_series(

@@ -53,7 +53,7 @@ def describe_failed_shares(shares: list[FailedShare]) -> str:
     duration = format_duration(max(share.duration_s for share in shares))
     failing = [share for share in shares if share.predicted or share.measured]
     if not failing:
-        return f"Over {duration}, meshlab predicted that no request would fail, and none did."
+        return f"Over {duration}, meshlab predicted no failures, and the evidence shows none."
     predicted = join_names(
         f"{_format_share(one.predicted)} of the requests to {one.chain}" for one in failing
     )
