@@ -137,3 +137,16 @@ def test_failed_requests_are_recovered_or_asked_for(tmp_path, cluster, seed):
     assert row["failed_requests"] == pytest.approx(expected, rel=0.05)
     assert ("the end is unknown" in row["logged"], "never arrived" in row["logged"]) == (any(gap), False)
     assert row["observed_s"] <= (gap[0] or outage.last_s + window_s) - outage.first_s + 2 * step_s
+
+
+def test_an_export_of_errors_that_ends_early_leaves_the_end_unknown(tmp_path, cluster):
+    times = np.arange(0, LENGTH_S + 2 * MARGIN_S, 60)
+    write_table(tmp_path / "total.csv", times, {"requests per second": np.full(len(times), 100.0)}, UTC)
+    write_table(tmp_path / "errors.csv", times[:50], {"errors per second": 40.0 * (times[:50] > 1800)}, UTC)
+    requests = json.dumps({"ethereum": {"total": "requests per second", "failed": "errors per second"}})
+    (tmp_path / "statement.yaml").write_text(
+        f"period: [2026-12-14 09:00, 2026-12-14 11:00]\ntimezone: UTC\nrequests: {requests}\n"
+    )
+    row = meshlab.load_incident(tmp_path, cluster).outages().to_frame().loc["ethereum"]
+    assert row["failed_requests"] == pytest.approx(40 * 19 * 60, rel=0.05)
+    assert "no end observed" in row["logged"]

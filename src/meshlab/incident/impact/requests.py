@@ -290,6 +290,8 @@ def measure_counts(
     failed_counts, total_counts = (_add([amounts[one] for one in group], edges) for group in (failed, total))
     is_gap = _find_gaps([amounts[one] for one in failed], edges)
     is_gap |= _find_gaps([amounts[one] for one in total], edges, total_counts)
+    if {one.file for one in failed}.isdisjoint(one.file for one in total):
+        is_gap |= _find_unexported_end(failed_counts, total_counts)
     # A series of errors often exists only while there are some.
     failed_counts[np.isnan(failed_counts) & np.isfinite(total_counts) & ~is_gap] = 0.0
     if np.nansum(failed_counts[np.isfinite(total_counts)]) > _MAX_EXCESS * np.nansum(total_counts):
@@ -355,6 +357,14 @@ def _find_gaps(parts: Sequence[Amounts], edges: np.ndarray, total: np.ndarray | 
         if total is None or np.nansum(part.amounts) >= _MIN_PART_SHARE * np.nansum(total):
             is_gap |= part.find_gaps(edges)
     return is_gap
+
+
+def _find_unexported_end(failed: np.ndarray, total: np.ndarray) -> np.ndarray:
+    """Return whether each step follows an export of errors that ends while requests fail."""
+    exported = np.flatnonzero(np.isfinite(failed))
+    if not len(exported) or not failed[exported[-1]] >= DEGRADED_SHARE * total[exported[-1]] > 0:
+        return np.zeros(len(failed), bool)
+    return np.arange(len(failed)) > exported[-1]
 
 
 def _join_edges(parts: Sequence[Amounts]) -> np.ndarray:
