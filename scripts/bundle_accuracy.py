@@ -32,13 +32,15 @@ from datetime import UTC, datetime, timedelta
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import yaml
 
 from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.pipeline import analyse_files
+from meshlab.incident.summary.causes import Cause
+from meshlab.incident.summary.records import Summary
 
 SCREEN_LINES = 30
 GREP = re.compile(r"(?i:err|fail|fatal|panic|warn|crit|kill)|\b[EWF]\d{4} | [EWC] \|")
@@ -330,14 +332,14 @@ def grep(bundle: Path, case: Case, onset: float) -> str:
     return "\n".join(line for _, line in sorted(errors)[:SCREEN_LINES])
 
 
-def score(case: Case, report: Mapping[str, Any]) -> tuple[bool, bool | None]:
+def score(case: Case, report: Summary) -> tuple[bool, bool | None]:
     """Return whether the right cause is first, and whether the decisive line is on the first screen.
 
     For a case without an expected kind, the first cause is right if it quotes the decisive line.
     """
-    top_cause: Mapping[str, Any] = next(iter(report["ranking"]["causes"]), {})
-    quote = (top_cause.get("quote") or {}).get("text", "")
-    is_correct = top_cause.get("kind") in case.kinds if case.kinds else bool(re.search(case.decisive, quote))
+    top_cause = report.first_cause or Cause("", "")
+    quote = top_cause.quote.text if top_cause.quote else ""
+    is_correct = top_cause.kind in case.kinds if case.kinds else bool(re.search(case.decisive, quote))
     return is_correct, _has_decisive_line(case, format_diagnosis(report))
 
 
@@ -347,12 +349,12 @@ def _has_decisive_line(case: Case, output: str) -> bool | None:
 
 def run_case(
     case: Case, bundle: Path, onset: float, captured_at: float, *, current: bool
-) -> tuple[dict[str, Any], bool | None]:
+) -> tuple[Summary, bool | None]:
     """Return the diagnosis of a bundle with a case added, and whether grep shows the decisive line."""
     with TemporaryDirectory() as scratch:
         copy = Path(shutil.copytree(bundle, Path(scratch) / "support"))
         Bundle(copy, captured_at).place(case, onset, current=current)
-        report = analyse_files([copy], Path(scratch) / "incident").to_dict()
+        report = analyse_files([copy], Path(scratch) / "incident").summary
         return report, _has_decisive_line(case, grep(copy, case, onset))
 
 
@@ -383,14 +385,11 @@ def main() -> int:
     if not cases:
         parser.error("found no cases: expected folders that contain CASE/case.json")
     with TemporaryDirectory() as scratch:
-        healthy_report = analyse_files([options.bundle], Path(scratch) / "incident").to_dict()
-    destructive = any(
-        item["destructive"] for episode in healthy_report["episodes"] for item in episode["advice"]
-    )
-    print(f"Bundle alone: ongoing {healthy_report['ongoing']}, destructive advice {destructive}\n")
+        healthy_report = analyse_files([options.bundle], Path(scratch) / "incident").summary
+    destructive = any(item.destructive for episode in healthy_report.episodes for item in episode.advice)
+    print(f"Bundle alone: ongoing {healthy_report.ongoing}, destructive advice {destructive}\n")
     start, captured_at = (
-        datetime.fromisoformat(time).timestamp()
-        for time in (healthy_report["from"], healthy_report["capture"]["at"])
+        datetime.fromisoformat(time).timestamp() for time in (healthy_report.start, healthy_report.capture.at)
     )
     print(f"| Case | Files in node folders | {' | '.join(_COLUMNS)} |")
     print("|---" * (len(_COLUMNS) + 2) + "|")

@@ -99,7 +99,7 @@ def find_first_cause(case: Path) -> dict[str, Any]:
     with tempfile.TemporaryDirectory() as directory:
         folder = Path(directory)
         save_files(case, folder / "files")
-        causes = analyse_files([folder / "files"], folder / "incident").summary["ranking"]["causes"]
+        causes = analyse_files([folder / "files"], folder / "incident").to_dict()["ranking"]["causes"]
     return causes[0] if causes else {"name": "no cause", "fault": "none"}
 
 

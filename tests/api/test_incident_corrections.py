@@ -22,6 +22,7 @@ from fakes.probe_samples import write_leader_failure
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.edits.storage import EDITS_FILE
 from meshlab.incident.pipeline import analyse_files, analyse_recording, load_summary
+from meshlab.incident.summary.serialization import to_json
 from meshlab.model import InputError
 
 WRITTEN = "The audit policy was invalid"
@@ -48,7 +49,7 @@ def saved(outage: meshlab.Incident, tmp_path: Path) -> Path:
 
 
 def get_first_cause(folder: Path) -> dict:
-    return load_summary(folder)["ranking"]["causes"][0]
+    return to_json(load_summary(folder))["ranking"]["causes"][0]
 
 
 def test_written_cause_leads_every_result(outage: meshlab.Incident, tmp_path: Path) -> None:
@@ -116,7 +117,7 @@ def test_edits_can_be_undone(example: meshlab.Incident) -> None:
 
 def test_no_stated_fault_gets_advice_that_loses_data(outage: meshlab.Incident) -> None:
     for fault in (fault for fault in FAULTS.values() if fault.advice.destructive):
-        advice = outage.with_cause(f"{fault.id}=master-1")._summary["ranking"]["advice"]
+        advice = to_json(outage.with_cause(f"{fault.id}=master-1")._summary)["ranking"]["advice"]
         assert [entry["destructive"] for entry in advice] == [False], fault.id
 
 
@@ -173,7 +174,7 @@ def test_lost_evidence_is_quoted_as_saved(saved: Path, tmp_path: Path) -> None:
 def test_edits_do_not_apply_to_another_incident_in_the_folder(saved: Path, tmp_path: Path) -> None:
     next_week = write_kubelet_log(tmp_path / "other", API_ERROR, 21, 30.0, START_S + 7 * 86400)
     shutil.rmtree(saved / "sources")
-    summary = analyse_files([next_week], saved).summary
+    summary = analyse_files([next_week], saved).to_dict()
     assert WRITTEN not in summary["headline"] and len(summary["unapplied_edits"]) == 1
 
 

@@ -406,7 +406,7 @@ def test_traffic_that_never_arrives_is_an_outage(load, rate, probes, lost):
 def test_screen_shows_stated_series_and_does_not_call_their_file_unread(load):
     incident = load({"calls": lambda _: 100, "errors": errors}, BOTH)
     summary = apply_stated_impact(incident._stored_incident, incident._summary)
-    assert incident._summary["unread"] and not summary["unread"]
+    assert incident._summary.unread and not summary.unread
     assert f"{FAILED:,}" in format_diagnosis(summary)
 
 

@@ -172,7 +172,7 @@ def test_site_that_was_cut_off_is_proposed_replayed_and_priced(cluster) -> None:
     assert [(fault["fail"], fault["for"]) for fault in proposal.faults] == [("dc-1-uplink", "20m")]
 
     stated = incident.with_period(*proposal.period).with_faults(proposal.faults)
-    assert re.findall(r"\d+ min", stated._summary["headline"]) == ["20 min"]
+    assert re.findall(r"\d+ min", stated._summary.headline.partition("Stated:")[2]) == ["20 min"]
     assert stated.replay().matches
     report = stated._build_report()
     assert "…" not in str(report.sections[: report.main_count])

@@ -16,6 +16,7 @@ from meshlab.api.live.managed_state import ManagedState
 from meshlab.importers.snapshot import Coverage, Snapshot
 from meshlab.importers.snapshot import Outcome as ReadOutcome
 from meshlab.importers.snapshot.records import kubernetes_record
+from meshlab.incident.summary.evidence import UnreadFile
 from meshlab.live.clients import Clients
 from meshlab.live.target import Target
 from meshlab.model.chains.states import ReplicaState
@@ -31,6 +32,7 @@ from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.chains.sync_status import ChainSyncStatus
 from meshlab.provision.systems.interface import VerificationResult
 from meshlab.provision.systems.verify import UNCHECKED_KEY, VERIFY_STEP_ID
+from support.summaries import make_summary
 
 pytestmark = pytest.mark.usefixtures("state")
 
@@ -311,12 +313,12 @@ def test_snapshot_is_saved_but_does_not_pass_with_a_denied_read(meshlab, tmp_pat
 
 
 @pytest.mark.parametrize(
-    ("ongoing", "unread", "code"), [(False, [], 0), (True, [], 1), (None, [], 3), (False, [{"path": "a"}], 3)]
+    ("ongoing", "unread", "code"),
+    [(False, [], 0), (True, [], 1), (None, [], 3), (False, [UnreadFile("a", "is empty")], 3)],
 )
 def test_triage_judges_the_end_of_the_evidence(read_codes, monkeypatch, ongoing, unread, code):
-    summary = {"ongoing": ongoing, "unread": unread, "episode": None}
+    summary = make_summary(ongoing=ongoing, unread=unread)
     monkeypatch.setattr("meshlab.incident.loading.open_incident", lambda *_, **__: (None, summary))
-    monkeypatch.setattr("meshlab.commands.incidents.printing.build_document", dict)
     assert read_codes("triage", ".") == (0, code)
 
 

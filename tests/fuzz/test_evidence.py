@@ -40,7 +40,7 @@ def test_mutated_logs_are_ingested() -> None:
 )
 def test_extreme_number_does_not_skew_other_timestamps(line: str, tmp_path: Path) -> None:
     (tmp_path / "etcd.log").write_text(f"{json.dumps(VALID_RECORD)}\n" + f"{line}\n" * 3)
-    summary = analyse_files([tmp_path / "etcd.log"], tmp_path / "incident").summary
+    summary = analyse_files([tmp_path / "etcd.log"], tmp_path / "incident").to_dict()
     assert "2026-02" < summary["from"] <= summary["to"] < "2026-04"
     (first,) = (event for event in iter_events(tmp_path / "incident") if event["line"] == 1)
     assert "2026-03-04T10:26:20" < first["from"] <= first["to"] < "2026-03-04T10:26:25"

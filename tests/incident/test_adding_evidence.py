@@ -111,10 +111,10 @@ def test_a_refused_input_leaves_the_folder_unchanged(night: Path, tmp_path: Path
 def test_earlier_gaps_are_reported_until_they_are_filled(night: Path, tmp_path: Path) -> None:
     (tmp_path / "empty.log").touch()
     analyse_files([tmp_path / "empty.log", write_log(tmp_path / "b.log", 3)], night)
-    assert [file["path"] for file in analyse_files([tmp_path / "b.log"], night).summary["unread"]] == [
+    assert [file["path"] for file in analyse_files([tmp_path / "b.log"], night).to_dict()["unread"]] == [
         "empty.log"
     ]
-    assert not analyse_files([write_log(tmp_path / "empty.log", 4)], night).summary["unread"]
+    assert not analyse_files([write_log(tmp_path / "empty.log", 4)], night).to_dict()["unread"]
 
 
 def test_a_statement_stays_and_one_edited_since_needs_consent(night: Path, tmp_path: Path) -> None:
@@ -152,7 +152,7 @@ def test_a_chat_is_stored_once_and_does_not_widen_its_own_period(tmp_path: Path)
     (tmp_path / "in" / "chat.txt").write_text("\n".join(messages) + "\n")
     for until in (None, None, 1_796_380_000.0):  # The last is 10:26.
         options = {"period": (1_796_300_000.0, until + 3600)} if until else {}
-        summary = analyse_files([tmp_path / "in"], tmp_path / "night", year=2026, **options).summary
+        summary = analyse_files([tmp_path / "in"], tmp_path / "night", year=2026, **options).to_dict()
         assert len(summary["timeline_entries"]) == (3 if until else 2)
 
 
@@ -167,7 +167,7 @@ def test_a_folder_of_an_earlier_release_gains_evidence(night: Path, tmp_path: Pa
 
 def test_a_file_put_among_the_sources_is_kept_and_reported(night: Path, tmp_path: Path) -> None:
     mine = write_log(night / "sources" / "other.log", 9)
-    summary = analyse_files([write_log(tmp_path / "other.log", 3)], night).summary
+    summary = analyse_files([write_log(tmp_path / "other.log", 3)], night).to_dict()
     assert ("Peer 9" in mine.read_text(), list_minutes(night)) == (True, [1, 2, 3])
     assert [file["path"] for file in summary["unread"]] == ["other.log"]
 
@@ -185,7 +185,7 @@ def test_neither_the_output_nor_what_a_kill_left_is_read_as_evidence(tmp_path: P
     interrupt(lambda: analyse_files([tmp_path], tmp_path / "killed"), tmp_path, 12, is_killed=True)
     assert list(tmp_path.glob(f"killed/{WORK_PREFIX}*/new/sources/*"))
     for _ in range(2):
-        summary = analyse_files([tmp_path], tmp_path / "night").summary
+        summary = analyse_files([tmp_path], tmp_path / "night").to_dict()
         assert ([file["path"] for file in summary["files"]], summary["unread"]) == ([NAME], [])
 
 
@@ -209,7 +209,7 @@ def test_stored_files_and_their_quotes_are_masked_again(night: Path, tmp_path: P
     (night / "edits.json").write_text(edits.replace(masked.strip(), line.format(secret).strip()))
 
     meshlab.load_incident(night, store=tmp_path / "new")
-    summary = analyse_files([write_log(tmp_path / "other.log", 3)], night).summary
+    summary = analyse_files([write_log(tmp_path / "other.log", 3)], night).to_dict()
 
     for folder in (night, tmp_path / "new"):
         assert [name for name, content in read_tree(folder).items() if secret.encode() in content] == []
@@ -242,7 +242,7 @@ def test_a_later_export_of_pages_or_a_wider_excerpt_adds_only_what_is_new(tmp_pa
         (tmp_path / "statement.yaml").write_text(STATEMENT.format("Lag").replace("T09", start))
         (tmp_path / "pages.csv").write_text(page.format(resolved))
         inputs = [tmp_path / name for name in ("chat.txt", "pages.csv", "statement.yaml")]
-        summary = analyse_files(inputs, tmp_path / "night").summary
+        summary = analyse_files(inputs, tmp_path / "night").to_dict()
     assert [entry["kind"] for entry in summary["timeline_entries"]] == ["note", "alert", "note", "resolved"]
     assert len(meshlab.load_incident(tmp_path / "night").logs()) == 4
 

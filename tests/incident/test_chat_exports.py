@@ -11,6 +11,7 @@ from meshlab.incident.store import slack
 from meshlab.incident.store.chats import MARGIN_S, MAX_EVIDENCE_S, choose_period
 from meshlab.incident.store.notes import is_chat, parse_notes
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
+from meshlab.incident.summary.serialization import to_json
 from meshlab.model import InputError
 
 START = datetime(2026, 12, 14, 10, tzinfo=UTC).timestamp()
@@ -58,7 +59,7 @@ def find_stored(folder, *words):
 
 def list_notes(incident):
     """Return the hour and citation of each message."""
-    entries = incident._summary["timeline_entries"]
+    entries = to_json(incident._summary)["timeline_entries"]
     return [
         ((datetime.fromisoformat(one["at"]).timestamp() - START) / 3600, *one["proof"]) for one in entries
     ]
@@ -73,7 +74,7 @@ def test_a_chat_with_invalid_bytes_is_read_with_a_notice(tmp_path):
     (tmp_path / "in/chat.txt").write_text("2026-12-14 10:30 Ana: Zürich is back\n", encoding="cp1252")
     incident = meshlab.load_incident(tmp_path / "in")
     assert list_hours(incident) == [0.5]
-    [notice] = incident._summary["unread"]
+    [notice] = to_json(incident._summary)["unread"]
     assert notice["path"] == "chat.txt" and notice["why"].startswith("is not UTF-8 text")
 
 
@@ -88,7 +89,7 @@ def test_an_archive_leaves_only_the_masked_messages_of_the_evidence_period(tmp_p
 
     private = (KEY, "qidezoz", "corp.example", "U02", "applause", "breakfast", "dinner", "salaries")
     assert find_stored(store, *private, "@Ana fixed it") == ["@Ana fixed it"]
-    assert [file["path"] for file in incident._summary["unread"]] == [
+    assert [file["path"] for file in to_json(incident._summary)["unread"]] == [
         "slack.zip/ops/2026-11-01.json",
         "slack.zip/users.json",
     ]
@@ -231,7 +232,7 @@ def test_a_chat_that_cannot_be_filtered_is_refused(tmp_path):
     incident = meshlab.load_incident(folder, store=tmp_path / "store")
 
     assert find_stored(tmp_path / "store", "salaries", "served") == ["served"]
-    [refusal] = incident._summary["unread"]
+    [refusal] = to_json(incident._summary)["unread"]
     assert refusal["why"].startswith(f"and {len(OTHER_CHATS) - 1} more had a chat")
 
 
@@ -296,4 +297,4 @@ def test_with_notes_reads_and_refuses_what_ingest_does(tmp_path):
 def test_a_message_without_text_is_counted(tmp_path):
     day = write_json([make_message(0.2, "paged"), make_message(0.3, "")])
     incident = meshlab.load_incident(write_files(tmp_path, {"app.log": LOG, "day.json": day}))
-    assert incident._summary["unread"] == [{"path": "day.json", "why": "had 1 message without text"}]
+    assert to_json(incident._summary)["unread"] == [{"path": "day.json", "why": "had 1 message without text"}]

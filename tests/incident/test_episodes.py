@@ -16,6 +16,8 @@ from meshlab.incident.loading import open_incident
 from meshlab.incident.pipeline import SUMMARY_FILE, analyse_files, load_summary
 from meshlab.incident.record import Incident
 from meshlab.incident.report.episode.replay import simulate_cause
+from meshlab.incident.summary.records import Summary
+from meshlab.incident.summary.serialization import from_json, to_json
 from meshlab.model import InputError
 from meshlab.model.spec import reference
 
@@ -298,17 +300,16 @@ def test_episodes_are_selected_by_time_period_or_index(triage: Triage, tmp_path:
     summary = triage(
         {"nodes.json": make_nodes(), "etcd-cp-1.log": log, "kubelet-cp-1.log": make_lease_errors(5 * HOUR)}
     )
-    assert (len(summary["episodes"]), summary["episode"]) == (2, 0)
+    summary = from_json(Summary, summary)
+    assert (len(summary.episodes), summary.episode) == (2, 0)
     later = select(summary, index=1)
-    assert later["ranking"]["causes"] == summary["episodes"][1]["causes"]
+    assert later.ranking.causes == summary.episodes[1].causes
     assert (
         select(summary, at=EPOCH + 29 * HOUR)
         == select(summary, within=(EPOCH + 20 * HOUR, math.inf))
         == later
     )
-    assert (
-        open_incident([tmp_path / "incident"], tmp_path / "scratch", at=EPOCH + 30 * HOUR)[1]["episode"] == 1
-    )
+    assert open_incident([tmp_path / "incident"], tmp_path / "scratch", at=EPOCH + 30 * HOUR)[1].episode == 1
     with pytest.raises(InputError, match="0 to 1"):
         select(summary, index=2)
 
@@ -324,7 +325,7 @@ def test_legacy_summary_opens_as_one_episode(triage: Triage, tmp_path: Path) -> 
     (tmp_path / "incident" / SUMMARY_FILE).write_text(
         json.dumps({k: v for k, v in summary.items() if k not in added})
     )
-    stored = load_summary(tmp_path / "incident")
+    stored = to_json(load_summary(tmp_path / "incident"))
     assert (stored["ongoing"], get_top_cause(stored)["kind"]) == (None, "slow-disk")
     assert stored["episodes"][0].keys() == summary["episodes"][0].keys()
 
@@ -332,7 +333,7 @@ def test_legacy_summary_opens_as_one_episode(triage: Triage, tmp_path: Path) -> 
 def test_failure_at_capture_is_simulated_as_open_ended(triage: Triage, tmp_path: Path) -> None:
     ((_, listed),) = make_nodes(False, "container runtime network not ready: cni plugin not initialized")
     summary = triage({"nodes.json": [(0, listed.replace("cp-", "worker-"))]}, topology=reference())
-    simulation = simulate_cause(Incident.load(tmp_path / "incident"), summary).to_dict()
+    simulation = simulate_cause(Incident.load(tmp_path / "incident"), from_json(Summary, summary)).to_dict()
     assert (get_top_cause(summary)["fault"], simulation["why_not"], simulation["end_seen"]) == (
         "network-plugin",
         None,

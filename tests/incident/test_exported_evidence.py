@@ -7,6 +7,7 @@ import pytest
 
 from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.episodes.signs import find_failure_sign
+from meshlab.incident.summary.serialization import to_json
 from support.chain_evidence import load_files
 
 SLOT = 15_897_000
@@ -48,8 +49,8 @@ def format_status(step, behind=0, state="Synced", verdict="valid"):
 def test_lodestar_shows_the_state_of_its_replica(write_line, get_status, states, tmp_path):
     log = "".join(write_line(12 * n, get_status(n)) for n in range(50))
     summary = load_files(tmp_path, {"consensus.log": log})._summary
-    assert [one["state"] for one in summary["replicas"][0]["intervals"]] == states
-    assert bool(summary["episodes"] or find_failure_sign(summary)) is (states != ["following"])
+    assert [one.state.value for one in summary.intervals] == states
+    assert bool(summary.episodes or find_failure_sign(summary)) is (states != ["following"])
 
 
 TRIGGER, ACKNOWLEDGEMENT, RESOLUTION = (f"2026-12-14T10:{minute}:00Z" for minute in ("02", "33", "50"))
@@ -73,7 +74,7 @@ PAGES = {
 
 
 def list_entries(incident):
-    return [(entry["kind"], entry["at"][11:16]) for entry in incident._summary["timeline_entries"]]
+    return [(entry["kind"], entry["at"][11:16]) for entry in to_json(incident._summary)["timeline_entries"]]
 
 
 @pytest.mark.parametrize("names", [*([name] for name in PAGES), list(PAGES)], ids=" ".join)
@@ -82,7 +83,7 @@ def test_a_page_is_triggered_acknowledged_and_resolved(names, tmp_path):
     assert list_entries(incident) == [("alert", "10:02"), ("resolved", "10:50")]
     rows = [row for row in incident._stored_incident.rows if row.keys.get("state") == "acknowledged"]
     assert rows and {round(row.time % 86_400 / 60) for row in rows} == {10 * 60 + 33}
-    assert not incident._summary["episodes"]
+    assert not to_json(incident._summary)["episodes"]
 
 
 def test_a_renamed_page_is_one_page(tmp_path):
@@ -98,7 +99,7 @@ def test_pages_with_the_newest_first_are_no_clock_step(zone, tmp_path):
     rows = "".join(f"Page {n},2026-12-14 10:{n}0:00{zone},2026-12-14 11:{n}0:00{zone}\n" for n in (4, 2, 0))
     incident = load_files(tmp_path, {"pages.csv": f"title,created_at,resolved_at\n{rows}"})
     assert [time for _, time in list_entries(incident)] == [f"{h}:{n}0" for h in (10, 11) for n in (0, 2, 4)]
-    assert not any(clock["steps"] for clock in incident._summary["clocks"])
+    assert not any(clock["steps"] for clock in to_json(incident._summary)["clocks"])
 
 
 def test_a_reopened_page_fires_again(tmp_path):
@@ -109,7 +110,9 @@ def test_a_reopened_page_fires_again(tmp_path):
 
 def list_skipped_lines(incident):
     return [
-        int(line) for file in incident._summary["unread"] for line in re.findall(r"line (\d+)", file["why"])
+        int(line)
+        for file in to_json(incident._summary)["unread"]
+        for line in re.findall(r"line (\d+)", file["why"])
     ]
 
 
@@ -140,15 +143,18 @@ def load_heights(folder, rows):
 )
 def test_one_invalid_row_of_a_series_is_skipped_and_named(row, tmp_path):
     incident = load_heights(tmp_path, [*HEIGHTS, row])
-    assert [one["state"] for one in incident._summary["replicas"][0]["intervals"]] == ["following", "stalled"]
+    assert [one["state"] for one in to_json(incident._summary)["replicas"][0]["intervals"]] == [
+        "following",
+        "stalled",
+    ]
     assert list_skipped_lines(incident) == [22]
     assert "line 22" in " ".join(format_diagnosis(incident._summary).split())
 
 
 def test_ambiguous_dates_are_not_guessed(tmp_path):
     incident = load_heights(tmp_path, [row.replace("2026-12-04", "04/12/2026") for row in HEIGHTS])
-    assert not incident._summary.get("replicas")
-    assert "the order of day and month" in incident._summary["unread"][0]["why"]
+    assert not to_json(incident._summary).get("replicas")
+    assert "the order of day and month" in to_json(incident._summary)["unread"][0]["why"]
 
 
 @pytest.mark.parametrize("wrap", [lambda payload: payload, lambda payload: {"headers": {}, "body": payload}])
@@ -159,7 +165,7 @@ def test_an_array_of_webhook_payloads_is_an_alert_history(wrap, indent, tmp_path
     payloads = [wrap({"status": one["status"], "alerts": [one]}) for one in alerts]
     incident = load_files(tmp_path, {"hooks.json": json.dumps(payloads, indent=indent, ensure_ascii=False)})
     assert list_entries(incident) == [("alert", "10:02"), ("resolved", "10:50")]
-    assert not incident._summary["episodes"]
+    assert not to_json(incident._summary)["episodes"]
 
 
 START = "INFO [12-14|10:00:00.000] Starting peer-to-peer node instance=Geth/v1.17\n"
@@ -190,5 +196,5 @@ def test_the_headline_does_not_deny_a_failure(name, tmp_path):
 )
 def test_the_header_of_a_table_is_no_log_line(header, tmp_path):
     incident = load_files(tmp_path, {"geth.log": f"{header}\n{START}"})
-    assert not incident._summary["episodes"] and not incident._summary["unexplained"]
+    assert not to_json(incident._summary)["episodes"] and not to_json(incident._summary)["unexplained"]
     assert header not in format_diagnosis(incident._summary)

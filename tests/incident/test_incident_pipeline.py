@@ -12,6 +12,7 @@ from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.pipeline import SUMMARY_FILE, analyse_files, load_summary, read_incident
 from meshlab.incident.record import SAMPLES_FILE, Incident, begin_recording
 from meshlab.incident.store.events import iter_events
+from meshlab.incident.summary.serialization import to_json
 from meshlab.model import InputError
 from meshlab.model.spec import reference
 from support.log_reports import build_log_report, render_markdown
@@ -85,6 +86,17 @@ def test_recording_replaces_imported_incident(input_dir: Path, tmp_path: Path) -
     assert {row.source for row in incident.rows} == {"logs/etcd-master-2.log"}
 
 
+def test_stored_summary_is_read_as_written_despite_keys_of_a_later_release(
+    input_dir: Path, tmp_path: Path
+) -> None:
+    written = analyse_files([input_dir], tmp_path / "incident").summary
+    file = tmp_path / "incident" / SUMMARY_FILE
+    document = json.loads(file.read_text())
+    assert document["findings"] and to_json(load_summary(file.parent)) == document
+    file.write_text(json.dumps({**document, "added_later": True}))
+    assert load_summary(file.parent) == written
+
+
 def test_corrupt_summary_raises_input_error(input_dir: Path, tmp_path: Path) -> None:
     analyse_files([input_dir], tmp_path / "incident")
     summary = json.loads((tmp_path / "incident" / SUMMARY_FILE).read_text())
@@ -110,7 +122,7 @@ def test_clock_contradiction_cites_both_lines(tmp_path: Path) -> None:
             )
         (tmp_path / f"etcd-{name}.log").write_text("\n".join(lines))
     result = analyse_files(sorted(tmp_path.glob("*.log")), tmp_path / "incident")
-    message = result.summary["contradictions"][0]
+    message = result.to_dict()["contradictions"][0]
     assert "etcd-cp-1.log:1" in message and "etcd-cp-1.log:2" in message
     assert "contradicts" in format_diagnosis(result.summary, verbose=True)
     assert "contradicts" in render_markdown(build_log_report(result.incident, result.summary))

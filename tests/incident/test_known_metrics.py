@@ -70,7 +70,7 @@ def read_alerts(tmp_path, *alerts):
 def triage(tmp_path, all_series, alert=None):
     data = {"resultType": "matrix", "result": all_series}
     (tmp_path / "range.json").write_text(json.dumps({"status": "success", "data": data}))
-    return analyse_files([tmp_path / "range.json"], tmp_path / "incident", alert=alert).summary
+    return analyse_files([tmp_path / "range.json"], tmp_path / "incident", alert=alert).to_dict()
 
 
 VAULT = {"job": "meshlab-vault", "pod": "vault-0", "instance": "vault-0"}

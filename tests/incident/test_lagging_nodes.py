@@ -11,6 +11,7 @@ from meshlab.incident.parse.parsers.commands.reachability import parse_tracerout
 from meshlab.incident.parse.parsers.etcd import EtcdParser
 from meshlab.incident.parse.parsers.fallback import guess_level
 from meshlab.incident.report.from_logs.summary import clock_lines
+from meshlab.incident.summary.serialization import to_json
 
 START = datetime(2026, 9, 14, 9, tzinfo=UTC)
 GETH, LIGHTHOUSE = "WARN [%m-%d|%H:%M:%S.000] ", "%b %d %H:%M:%S.000 ERROR "
@@ -30,7 +31,7 @@ def load(folder, name, prefix, messages, start=START):
 
 
 def get_cause(incident):
-    return incident._summary["ranking"]["causes"][0]
+    return to_json(incident._summary)["ranking"]["causes"][0]
 
 
 @pytest.mark.parametrize(("month", "slots_per_minute"), [(5, 150), (9, 200), (12, 300)])
@@ -165,4 +166,4 @@ def test_log_without_dates_gives_a_time_of_day_and_advice_that_works(has_dates, 
     cause = get_cause(incident)
     assert "09:00:00" in cause["at" if has_dates else "time_of_day"]
     assert "all 0" in cause["quote"]["text"] and "tron-1" in cause["name"]
-    assert ("--timestamps" in "".join(clock_lines(incident._summary["clocks"]))) is not has_dates
+    assert ("--timestamps" in "".join(clock_lines(incident._summary.clocks))) is not has_dates

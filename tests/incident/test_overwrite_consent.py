@@ -14,6 +14,7 @@ from meshlab.incident.loading import apply_changed_zones
 from meshlab.incident.pipeline import analyse_files, analyse_recording, load_summary, read_incident
 from meshlab.incident.record import begin_recording
 from meshlab.incident.recording_folder import lock_recording_folder
+from meshlab.incident.summary.serialization import to_json
 from meshlab.model import InputError
 from support.interrupted_writes import check_interrupted_writes, read_tree
 
@@ -155,7 +156,7 @@ def test_a_killed_recording_moves_to_a_subfolder(killed: Path, is_analysed: bool
         begin_recording(killed, meshlab.reference(), "again", {})
     assert read_tree(killed / "interrupted-1") == before
     assert (killed / "mine.txt").exists() and not (killed / "samples.jsonl").exists()
-    assert load_summary(killed / "interrupted-1")["name"] == "night"
+    assert to_json(load_summary(killed / "interrupted-1"))["name"] == "night"
 
 
 def test_the_move_of_a_killed_recording_can_itself_be_interrupted(killed: Path) -> None:

@@ -13,6 +13,7 @@ from meshlab.incident.parse.parsers.chains.ethereum import PARSER
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.kubernetes.events import make_event_record
 from meshlab.incident.parse.parsers.plugins import _validate
+from meshlab.incident.summary.serialization import to_json
 
 REAL_LOGS = Path(__file__).parents[1] / "data/real-chains"
 START = datetime(2026, 9, 14, 9, tzinfo=UTC)
@@ -51,7 +52,7 @@ def triage(folder, files, **options):
         (folder / name).write_text(text)
     incident = meshlab.load_incident([folder / name for name in files], year=2026, **options)
     states = incident.replicas().groupby("replica")["state"].last().to_dict()
-    return incident, states, next(iter(incident._summary["ranking"]["causes"]), {})
+    return incident, states, next(iter(to_json(incident._summary)["ranking"]["causes"]), {})
 
 
 @pytest.mark.parametrize("log", sorted(REAL_LOGS.glob("*/*healthy*.log")), ids=lambda log: log.name)
@@ -165,7 +166,7 @@ def test_unreachable_target_is_down(tmp_path):
     series += write_series("up", [1] * 20 + [0] * 20, pod="tron-0")
     incident, states, _ = triage(tmp_path, {"range.json": series})
     assert states == {"tron-0": "down"}
-    assert "chain-down" in [finding["fault"] for finding in incident._summary["findings"]]
+    assert "chain-down" in [finding["fault"] for finding in to_json(incident._summary)["findings"]]
 
 
 def test_readiness_events_show_a_stall_without_a_log(tmp_path):
@@ -221,7 +222,7 @@ def test_screen_has_each_replica_and_what_a_stalled_one_repeats(tmp_path):
     log = write_geth(20, *((s, f"Waiting for {s}") for s in range(300, 400, 10)), (470, "The last words"))
     files = {"ethereum-0.log": log.replace("WARN", "INFO"), "ethereum-1.log": write_geth(40)}
     incident, _, _ = triage(tmp_path, files, cluster="hardened")
-    (digest,) = incident._summary["failing_logs"]
+    (digest,) = to_json(incident._summary)["failing_logs"]
     lines = [(line["place"], line["count"], line["is_last"]) for line in digest["lines"]]
     assert lines == [("ethereum-0.log:30", 10, False), ("ethereum-0.log:31", 1, True)]
     screen = format_diagnosis(incident._summary)
@@ -249,7 +250,7 @@ def test_full_disk_is_checked_on_the_node_of_the_pod(tmp_path):
     pods += "chains      geth-0   0/1     Error    6          90d   10.244.0.7   worker-2\n"
     log = write_geth(9) + 'CRIT [09-14|09:02:00.000] Failed to write err="no space left on device"\n'
     incident, _, _ = triage(tmp_path, {"geth-0.log": log, "pods.txt": pods})
-    assert incident._summary["ranking"]["advice"][0]["commands"] == ["talosctl -n worker-2 mounts"]
+    assert to_json(incident._summary)["ranking"]["advice"][0]["commands"] == ["talosctl -n worker-2 mounts"]
 
 
 CUT_OFF_HEIGHTS = [12, 14, 15, *[16] * 17, 20, 34, 37, 39, 40, 41, 42, 44, 45]
@@ -260,7 +261,7 @@ def test_outage_lasts_until_the_replica_stops_gaining(tmp_path):
     series = write_series("chain_head_block", CUT_OFF_HEIGHTS, pod="ethereum-1-0")
     incident, _, _ = triage(tmp_path, {"range.json": series})
     assert incident.replicas().query("state != 'following'")["duration_s"].sum() == pytest.approx(319, abs=30)
-    assert incident._summary["episodes"][0]["notable"]
+    assert to_json(incident._summary)["episodes"][0]["notable"]
 
 
 def test_jump_to_the_head_of_a_fast_chain_ends_the_outage(tmp_path):
@@ -306,7 +307,7 @@ def test_gap_in_the_metrics_of_a_replica_that_was_down_is_no_finding(tmp_path):
     series = f"{json.dumps(response)}\n" + write_series("up", [1] * 10 + [0] * 15 + [1] * 15, pod="tron-0")
     incident, _, cause = triage(tmp_path, {"range.json": series})
     assert cause["fault"] == "chain-down"
-    assert "observation-gap" not in [finding["kind"] for finding in incident._summary["findings"]]
+    assert "observation-gap" not in [finding["kind"] for finding in to_json(incident._summary)["findings"]]
 
 
 def test_slow_restart_and_the_warnings_before_it_are_no_fault(tmp_path):

@@ -42,7 +42,7 @@ def step(before, after):
 def triage(tmp_path, files):
     for name, text in files.items():
         (tmp_path / name).write_text(text)
-    summary = analyse_files([tmp_path / name for name in files], tmp_path / "incident").summary
+    summary = analyse_files([tmp_path / name for name in files], tmp_path / "incident").to_dict()
     return summary["ongoing"], summary["ranking"]["causes"]
 
 

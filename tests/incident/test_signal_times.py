@@ -14,6 +14,8 @@ import pytest
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.pipeline import analyse_files
 from meshlab.incident.store.ingest import ingest
+from meshlab.incident.summary.records import Summary
+from meshlab.incident.summary.serialization import from_json
 
 CAPTURE = datetime(2026, 3, 14, 10, tzinfo=UTC).timestamp()
 HOUR = 3600
@@ -175,7 +177,7 @@ def test_recurring_fault_is_one_episode_and_outranks_a_blip(tmp_path: Path) -> N
     assert brief["severity"] > recurring["severity"]
     assert (summary["episode"], recurring["count"], len(recurring["occurrences"])) == (0, 7, 7)
     assert (summary["ongoing"], recurring["causes"][0]["fault"]) == (False, "container-oom")
-    assert select(summary, at=CAPTURE - 2 * HOUR - 300)["episode"] == 1
+    assert select(from_json(Summary, summary), at=CAPTURE - 2 * HOUR - 300).episode == 1
 
 
 def test_surge_is_separate_from_the_usual_occurrences(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ PAGES = "id,title,created_on,resolved_on,seconds_to_first_ack\nQ1,Lag,2027-01-07
 
 def analyse_table(tmp_path, text):
     (tmp_path / "table.csv").write_text(text)
-    summary = analyse_files([tmp_path / "table.csv"], tmp_path / "night").summary
+    summary = analyse_files([tmp_path / "table.csv"], tmp_path / "night").to_dict()
     return summary, [
         int(line) for file in summary["unread"] for line in re.findall(r"line (\d+)", file["why"])
     ]

@@ -101,11 +101,11 @@ def triage(tmp_path: Path) -> Triage:
 
 def get_verdict(result: PipelineResult) -> tuple[bool | None, bool | None]:
     """Return whether the cluster is healthy, and whether the incident is ongoing."""
-    return result.summary["capture"]["healthy"], result.summary["ongoing"]
+    return result.to_dict()["capture"]["healthy"], result.to_dict()["ongoing"]
 
 
 def get_checks(result: PipelineResult, kind: str) -> list[Object]:
-    return [check for check in result.summary["capture"]["checks"] if check["kind"] == kind]
+    return [check for check in result.to_dict()["capture"]["checks"] if check["kind"] == kind]
 
 
 def test_table_row_and_description_merge(triage: Triage) -> None:
@@ -148,7 +148,7 @@ def test_a_deployment_without_ready_pods_fails(triage: Triage, pods: str, fault:
 def test_a_title_names_the_program(triage: Triage) -> None:
     log = "cp-1/kubernetes-logs/kube-system/kube-scheduler-exited.log"
     result = triage({log: "2026-05-04T10:00:00.000000000Z stderr F Error: unknown flag: --port\n"})
-    assert result.summary["ranking"]["causes"][0]["name"].startswith("kube-scheduler on cp-1 ")
+    assert result.to_dict()["ranking"]["causes"][0]["name"].startswith("kube-scheduler on cp-1 ")
 
 
 def test_only_complete_lists_are_healthy(triage: Triage) -> None:
@@ -157,7 +157,7 @@ def test_only_complete_lists_are_healthy(triage: Triage) -> None:
     del system_pods["items"][1]
     partial = triage({"nodes.json": make_dump()["nodes.json"], "pods.json": json.dumps(system_pods)})
     assert get_verdict(partial) == (None, False)
-    assert "kube-system" in partial.summary["headline"]
+    assert "kube-system" in partial.to_dict()["headline"]
 
 
 @pytest.mark.parametrize("failing", ["", "Node", "Deployment"])
@@ -181,7 +181,7 @@ def test_system_records_of_a_snapshot_are_checked(triage: Triage) -> None:
             "EtcdMember", "oak", Health("up"), "Talos", node="oak", id="a1b2c3d4e5f60718", listed=True
         ),
     ]
-    summary = triage(Snapshot(records)).summary
+    summary = triage(Snapshot(records)).to_dict()
     states = {check["name"]: check["healthy"] for check in summary["capture"]["checks"]}
     assert states == {"kubelet": False, "vault-0": False, "oak": True}
     assert summary["members"][0]["voters"] == ["oak"]

@@ -14,6 +14,7 @@ from meshlab.incident.impact.assessment import assess_impact
 from meshlab.incident.impact.service import BUDGET_S, Impact
 from meshlab.incident.impact.spans import Source, Span, merge_spans
 from meshlab.incident.store.notes import is_notes, parse_notes
+from meshlab.incident.summary.serialization import to_json
 from meshlab.model import InputError, State
 from meshlab.model.alerts import ALERT_EFFECTS, build_rule_groups
 from meshlab.model.chains.replicas import list_replicas
@@ -108,8 +109,8 @@ def test_other_alerts_are_only_timeline_entries(tmp_path):
         make_alert({"alertname": name, "workload": "ethereum"}, 22, 80) for name in ("RpcDown", "Watchdog")
     )
     summary = load_files(tmp_path, {"alerts.json": write_webhook(*alerts)})._summary
-    assert not summary["episodes"]
-    assert [entry["kind"] for entry in summary["timeline_entries"]] == ["alert", "resolved"]
+    assert not summary.episodes
+    assert [entry.kind for entry in summary.timeline_entries] == ["alert", "resolved"]
 
 
 @pytest.mark.parametrize(("members", "verdict"), [(1, "degraded"), (2, "down")])
@@ -258,7 +259,7 @@ def test_notes_are_no_evidence_and_no_secret_is_stored(tmp_path):
     }
     incident = load_files(tmp_path, files)
     assert incident.to_frame().empty and incident.episodes().empty
-    assert sum(entry["kind"] == "note" for entry in incident._summary["timeline_entries"]) == 9
+    assert sum(entry["kind"] == "note" for entry in to_json(incident._summary)["timeline_entries"]) == 9
     stored = [path for path in incident.save(tmp_path / "saved").rglob("*") if path.is_file()]
     assert [
         one.name for one in stored if any(s.encode() in one.read_bytes() for s in (TOKEN, "s3cr3tpw"))

@@ -6,6 +6,8 @@ from pathlib import Path
 
 from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.pipeline import analyse_files
+from meshlab.incident.summary.records import Summary
+from meshlab.incident.summary.serialization import from_json
 
 TIMESTAMP_TEMPLATE = "2026-05-02T03:00:{:02}.000Z"
 
@@ -32,8 +34,8 @@ def test_errors_differing_only_in_numbers_are_grouped(tmp_path: Path) -> None:
     assert (second["severity"], second["text"]) == ("warning", "the door is open")
     assert summary["ranking"]["none_of_these"] > summary["ranking"]["nothing_failed"]
     assert "loaf 1 is cold" in " ".join(
-        format_diagnosis(summary, verbose=True).split()
-    ) and "oven.log:2" in format_diagnosis(summary, verbose=True)
+        format_diagnosis(from_json(Summary, summary), verbose=True).split()
+    ) and "oven.log:2" in format_diagnosis(from_json(Summary, summary), verbose=True)
 
 
 def test_lines_cited_by_findings_are_excluded(tmp_path: Path) -> None:

@@ -9,8 +9,8 @@ from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import Page
 from meshlab.incident.report.document import Report, build_report
 from meshlab.incident.report.episode.facts import collect_facts
-from meshlab.incident.report.from_logs.summary import Summary
 from meshlab.incident.report.markdown import markdown
+from meshlab.incident.summary.records import Summary
 
 
 def build_log_report(incident: Incident, summary: Summary) -> Report:

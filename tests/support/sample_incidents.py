@@ -11,6 +11,7 @@ from meshlab.incident.collect.observe.samples import WatchSamples
 from meshlab.incident.detect.table import sort_findings
 from meshlab.incident.pipeline import analyse_recording
 from meshlab.incident.record import Incident, analyse_samples
+from meshlab.incident.summary.serialization import to_json
 from meshlab.model import Topology
 
 
@@ -41,5 +42,5 @@ def load_recording(
 
 def get_first_cause(incident: meshlab.Incident) -> tuple[str, list[str]]:
     """Return the catalogue id and the components of the first cause; an empty id if there is none."""
-    causes = incident._summary["ranking"]["causes"]
+    causes = to_json(incident._summary)["ranking"]["causes"]
     return (causes[0]["fault"], causes[0]["components"]) if causes else ("", [])

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
 
 from meshlab.base.folders import Stage, commit_generated, stage_folder
 from meshlab.base.folders.generated import INDEX_FILE, digest_file, read_index
@@ -23,6 +22,7 @@ from meshlab.incident.pipeline import analyse_files, load_summary, read_incident
 from meshlab.incident.rank.scenario import NoScenarioError, build_finding_scenario, get_first_finding
 from meshlab.incident.record import Incident
 from meshlab.incident.remasking import get_stored_options, mask_again
+from meshlab.incident.summary.causes import Cause, Ranking
 from meshlab.model import InputError
 from meshlab.simulate.scenario.dump import dump_scenario
 from meshlab.simulate.scenario.scenario import Scenario
@@ -114,7 +114,7 @@ def _confirm_causes(incident: Incident, causes: Sequence[KnownCause]) -> Edits:
     assert incident.folder is not None
     summary = load_summary(incident.folder)
     assert summary is not None
-    editor = EpisodeEditor(incident, summary, summary["ranking"]["causes"], load_edits(incident.folder))
+    editor = EpisodeEditor(incident, summary, summary.ranking.causes, load_edits(incident.folder))
     return editor.confirm(*(editor.describe_fault(cause, "--cause") for cause in causes))
 
 
@@ -161,41 +161,38 @@ def recheck(folder: Path, *, accept: bool = False) -> tuple[tuple[KnownCause, ..
 def _evaluate_case(incident: Incident, causes: Sequence[KnownCause]) -> tuple[CaseResult, Scenario | None]:
     """Return the rank of the known causes, and their scenario if they can be simulated."""
     assert incident.folder is not None
-    entries = list_ranking_entries(remove_edits(load_summary(incident.folder) or {})["ranking"])
-    top_entry = entries[0]["name"], entries[0]["probability"]
+    summary = load_summary(incident.folder)
+    assert summary is not None
+    entries = list_ranking_entries(remove_edits(summary).ranking)
+    top_entry = entries[0].name, entries[0].probability
     for rank, entry in enumerate(entries, 1):
         if all(_matches(entry, cause) for cause in causes):
-            return CaseResult(rank, entry["probability"], *top_entry), _build_scenario(incident, entry)
+            return CaseResult(rank, entry.probability, *top_entry), _build_scenario(incident, entry)
     return CaseResult(None, 0.0, *top_entry), None
 
 
-def _build_scenario(incident: Incident, entry: Mapping[str, Any]) -> Scenario | None:
+def _build_scenario(incident: Incident, entry: Cause) -> Scenario | None:
     """Return the scenario of a ranked cause, or None if the evidence and the spec do not determine one."""
-    finding = get_first_finding(incident, entry) if "chain" in entry else None
+    finding = get_first_finding(incident, entry) if entry.chain else None
     try:
         return build_finding_scenario(incident, finding).scenario if finding else None
     except NoScenarioError:
         return None
 
 
-def list_ranking_entries(ranking: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    """Return the causes of a JSON ranking plus "nothing failed" and "unknown cause", most probable first."""
+def list_ranking_entries(ranking: Ranking) -> list[Cause]:
+    """Return the causes of a ranking plus "nothing failed" and "unknown cause", most probable first."""
     entries = [
-        *ranking["causes"],
-        {
-            "name": "nothing failed",
-            "kind": NO_FAULT,
-            "components": [],
-            "probability": ranking["nothing_failed"],
-        },
-        {"name": "unknown cause", "kind": "", "components": [], "probability": ranking["none_of_these"]},
+        *ranking.causes,
+        Cause("nothing failed", NO_FAULT, ranking.nothing_failed),
+        Cause("unknown cause", "", ranking.none_of_these),
     ]
-    return sorted(entries, key=lambda entry: -entry["probability"])
+    return sorted(entries, key=lambda entry: -entry.probability)
 
 
-def _matches(entry: Mapping[str, Any], cause: KnownCause) -> bool:
-    is_same_fault = cause.kind in (entry["kind"], entry.get("fault"))
-    return is_same_fault and set(cause.components) <= set(entry["components"])
+def _matches(entry: Cause, cause: KnownCause) -> bool:
+    is_same_fault = cause.kind in (entry.kind, entry.fault)
+    return is_same_fault and set(cause.components) <= set(entry.components)
 
 
 def _format_case(causes: Sequence[KnownCause], result: CaseResult) -> str:

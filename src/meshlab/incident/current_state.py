@@ -27,7 +27,7 @@ from meshlab.incident.collect.observe.timeline_builder import (
 from meshlab.incident.detect.capture import Capture
 from meshlab.incident.detect.chains.outages import FAULT_BY_STATE
 from meshlab.incident.detect.chains.readings import ReadingCollector
-from meshlab.incident.detect.chains.replicas import build_histories, read_intervals
+from meshlab.incident.detect.chains.replicas import build_histories
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.record import SAMPLES_FILE
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
@@ -53,7 +53,8 @@ def read_final_state(folder: Path, topology: Topology) -> tuple[ClusterCondition
     with TemporaryDirectory(prefix="meshlab-") as scratch:
         folder = mask_again(folder, Path(scratch))
         incident = read_incident(folder)
-        replicas = _describe_replicas(read_intervals(load_summary(folder) or {}))
+        summary = load_summary(folder)
+    replicas = _describe_replicas(summary.intervals if summary else [])
     if (timeline := incident.recorded_timeline) is not None:
         caveats = _list_caveats(timeline, incident.topology)
         return infer_condition_from_recording(timeline, incident.topology), (*replicas, *caveats)

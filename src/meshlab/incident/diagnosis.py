@@ -70,7 +70,7 @@ def diagnose(
     recording: Timeline | None = None,
     probed: Sequence[IncidentFinding] = (),
 ) -> Json:
-    """Run the episode, rank and advise stages. `episodes.selection.select` completes the result.
+    """Run the episode, rank and advise stages. The result is the JSON of their part of a `Summary`.
 
     Parameters
     ----------

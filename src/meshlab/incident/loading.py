@@ -50,6 +50,7 @@ from meshlab.incident.store.folder import (
     read_source_digests,
 )
 from meshlab.incident.store.ingest import Progress
+from meshlab.incident.summary.records import Summary
 from meshlab.model import InputError
 
 
@@ -61,7 +62,7 @@ def open_incident(
     progress: Progress | None = None,
     at: float | None = None,
     **options: Any,
-) -> tuple[Incident, dict[str, Any]]:
+) -> tuple[Incident, Summary]:
     """Return an incident and the summary of its evidence (`PipelineResult.to_dict`), writing only to `folder`.
 
     Parameters
@@ -94,7 +95,7 @@ def open_incident(
     # A stored incident must open. Its results ask the same question in a note.
     if statements or not any(map(is_incident_folder, paths)):
         require_clear_series(analysis.incident, analysis.summary)
-    return analysis.incident, analysis.to_dict()
+    return analysis.incident, analysis.summary
 
 
 def save_incident(
@@ -192,7 +193,7 @@ def _has_same_evidence(first: Path, second: Path) -> bool:
     return bool(digests) and digests == read_source_digests(second)
 
 
-def _open_stored(original: Path, scratch: Path) -> tuple[Incident, dict[str, Any]]:
+def _open_stored(original: Path, scratch: Path) -> tuple[Incident, Summary]:
     folder = mask_again(original, scratch).absolute()
     is_copy = folder != original.absolute()
     # Reading and explaining a recording both update its folder, so they work on a copy.

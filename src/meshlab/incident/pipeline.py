@@ -59,10 +59,10 @@ from meshlab.incident.edits.applying import apply_edits, apply_saved_edits
 from meshlab.incident.edits.statement import is_statement, read_statement
 from meshlab.incident.edits.storage import carry_edits, find_statement, load_edits, stage_statement
 from meshlab.incident.episodes.baseline import Baseline
-from meshlab.incident.episodes.entries import collect_entries
+from meshlab.incident.episodes.entries import add_entries
 from meshlab.incident.episodes.log_digests import digest_failing_logs
 from meshlab.incident.episodes.scope import seconds
-from meshlab.incident.episodes.selection import select, with_episodes
+from meshlab.incident.episodes.selection import convert_to_episode, select
 from meshlab.incident.graph.alerts import Alert, select_focus
 from meshlab.incident.graph.causes import add_findings, diagnose_objects
 from meshlab.incident.graph.clients import Clients
@@ -118,6 +118,8 @@ from meshlab.incident.store.snapshot import assemble
 from meshlab.incident.store.spans import read_log_spans
 from meshlab.incident.store.templates import build_templates
 from meshlab.incident.store.topology import build_provisional_topology, derive_topology
+from meshlab.incident.summary.records import Summary
+from meshlab.incident.summary.serialization import from_json, to_json
 from meshlab.model import InputError, Timeline, Topology
 from meshlab.model.spec import load_stored
 
@@ -128,34 +130,22 @@ _ALL_MESSAGES = (0.0, 2.0**33)
 _EMPTY_TIMELINE = Timeline("observed", 0.0)
 MAX_LISTED_LINES = 20
 """The number of unparsed lines per file whose line numbers are stored."""
-_REQUIRED_KEYS = {
-    **dict.fromkeys(
-        ("files", "unread", "clocks", "findings", "members", "seals", "unexplained", "silent"), list
-    ),
-    **dict.fromkeys(("not_understood", "heard", "ranking"), dict),
-}
-"""The keys that a stored summary must have, and their types.
-
-``heard`` holds the periods that the logs cover, ``silent`` the machines without logs, and ``not_understood``
-the numbers of each file's unparsed lines.
-"""
-_REQUIRED_EPISODE_KEYS = {"episodes": list, "background": list, "other_errors": list, "capture": dict}
 _REINGEST_HINT = "read the files again: meshlab incident ingest"
 
 
 @dataclass(frozen=True)
 class PipelineResult:
-    """An analysed incident with its ingested files, its findings and a JSON summary."""
+    """An analysed incident with its ingested files, its findings and its summary."""
 
     incident: Incident
     ingested: IngestResult
     findings: tuple[IncidentFinding, ...]
-    summary: Mapping[str, Any]
+    summary: Summary
     snapshot: Snapshot = field(default_factory=Snapshot, compare=False, repr=False)
 
     def to_dict(self) -> dict[str, Any]:
         """Return the JSON summary of the inputs, the findings and the cluster state."""
-        return dict(self.summary)
+        return dict(to_json(self.summary))
 
 
 def analyse_files(
@@ -466,22 +456,23 @@ def _analyse(
         recording,
         recorded_findings,
     )
-    diagnosis = add_changes(diagnosis, objects, all_evidence, ingested.sources, earlier, focus)
 
-    summary = select(
-        {**_build_summary(ingested, base_incident, evidence, all_findings, samples), **diagnosis}, at=at
-    )
-    summary["silent"] = find_machines_without_logs(
-        summary, [machine.name for machine in cluster.machines] if has_spec else ()
-    )
-    summary["client_failures"] = find_client_failures(messages)
-    summary["monitored_states"] = [state.to_dict() for state in monitored]
-    summary["scraped_pods"] = list_scraped_pods(evidence)
-    summary |= collect_entries(ingested, alerts, summary)
     tables = [name for name, counts in ingested.tallies.items() if TABLE_FORMAT in counts.formats]
-    summary["clock_warnings"] += list_offset_warnings(readings, ingested.clocks, tables)
     is_cut = within[1] < capture.at
-    summary["failing_logs"] = [] if is_cut else digest_failing_logs(logs, readings, replicas, failing)
+    document = {
+        **_summarize_evidence(ingested, base_incident, evidence, all_findings, has_spec),
+        **diagnosis,
+        "watched": samples.source if samples else None,
+        "client_failures": find_client_failures(messages),
+        "monitored_states": [state.to_dict() for state in monitored],
+        "scraped_pods": list_scraped_pods(evidence),
+        "clock_warnings": [*ingested.zone_warnings, *list_offset_warnings(readings, ingested.clocks, tables)],
+        "failing_logs": [] if is_cut else digest_failing_logs(logs, readings, replicas, failing),
+    }
+    summary = add_changes(
+        from_json(Summary, document), objects, all_evidence, ingested.sources, earlier, focus
+    )
+    summary = add_entries(select(summary, at=at), ingested, alerts)
     named_rows = _resolve_member_ids(evidence, samples)
     metadata = (
         build_recording_metadata(ingested, samples)
@@ -493,7 +484,7 @@ def _analyse(
     )
     incident = replace(
         base_incident,
-        topology=cluster if has_spec else derive_topology(ingested, snapshot, summary["members"], cluster),
+        topology=cluster if has_spec else derive_topology(ingested, snapshot, document["members"], cluster),
         timeline=build_observed_timeline(named_rows, log_findings, recording),
         rows=named_rows,
         findings=all_findings,
@@ -505,9 +496,11 @@ def _analyse(
             list_observer_caveats,  # This imports the simulator.
         )
 
-        summary["observer_notes"] = [caveat.text for caveat in list_observer_caveats(cluster, recording)]
-    summary = dict(add_user_impact(incident, summary))
-    (folder / SUMMARY_FILE).write_text(json.dumps(summary, indent=2, ensure_ascii=False), encoding="utf-8")
+        notes = tuple(caveat.text for caveat in list_observer_caveats(cluster, recording))
+        summary = replace(summary, observer_notes=notes)
+    summary = add_user_impact(incident, summary)
+    text = json.dumps(to_json(summary), indent=2, ensure_ascii=False)
+    (folder / SUMMARY_FILE).write_text(text, encoding="utf-8")
     return PipelineResult(incident, ingested, all_findings, summary, snapshot)
 
 
@@ -534,33 +527,36 @@ def _resolve_member_ids(evidence: Evidence, samples: WatchSamples | None) -> tup
     )
 
 
-def _build_summary(
+def _summarize_evidence(
     ingested: IngestResult,
     base_incident: Incident,
     evidence: Evidence,
     all_findings: Sequence[IncidentFinding],
-    samples: WatchSamples | None,
+    has_spec: bool,
 ) -> dict[str, Any]:
     """Return the JSON summary of the input files and findings."""
+    heard, members = read_logged_periods(ingested.folder), summarize_members(evidence)
+    mentioned = {*heard, *(finding.component for finding in all_findings if finding.began)}
+    machines = [machine.name for machine in base_incident.topology.machines] if has_spec else []
     return {
         "format": FORMAT,
         "name": base_incident.name,
         **summarize_ingest(ingested, get_requested_period(base_incident)),
-        **({"watched": samples.source} if samples else {}),
         "not_understood": {
             path: [line for line, _ in tally.listed[:MAX_LISTED_LINES]]
             for path, tally in ingested.tallies.items()
             if tally.listed
         },
-        "heard": read_logged_periods(ingested.folder),
+        "heard": heard,
+        "silent": find_machines_without_logs(machines, members, mentioned),
         "findings": [finding.to_dict() for finding in all_findings],
-        "members": summarize_members(evidence),
+        "members": members,
         "seals": summarize_seals(evidence),
     }
 
 
-def load_summary(folder: Path) -> dict[str, Any] | None:
-    """Return the stored `PipelineResult.to_dict` of a folder, or None if it holds no analysed incident.
+def load_summary(folder: Path) -> Summary | None:
+    """Return the stored summary of a folder, or None if it holds no analysed incident.
 
     Raises
     ------
@@ -577,26 +573,21 @@ def load_summary(folder: Path) -> dict[str, Any] | None:
         and not (folder / INDEX_FILE).exists()
     ):
         return None
-    summary = read_json(folder / SUMMARY_FILE, _REINGEST_HINT)
-    check_document("gathered", summary, folder / SUMMARY_FILE)
-    if not isinstance(summary, dict) or summary.get("format") != FORMAT:
+    document = read_json(folder / SUMMARY_FILE, _REINGEST_HINT)
+    check_document("gathered", document, folder / SUMMARY_FILE)
+    if not isinstance(document, dict) or document.get("format") != FORMAT:
         raise InputError.single(folder / SUMMARY_FILE, f"its format must be {FORMAT!r}", _REINGEST_HINT)
-    required = _REQUIRED_KEYS | (_REQUIRED_EPISODE_KEYS if "episodes" in summary else {})
-    invalid = [
-        name for name, expected_type in required.items() if not isinstance(summary.get(name), expected_type)
-    ]
-    if invalid:
-        raise InputError.single(
-            folder / SUMMARY_FILE, f"has missing or invalid keys: {', '.join(invalid)}", _REINGEST_HINT
-        )
     if has_outdated_zones(folder):
         warning = (
             f"The statement's `files` changed after the evidence was read. To apply it, {_REINGEST_HINT}."
         )
-        summary["clock_warnings"] = [warning]
+        document["clock_warnings"] = [warning]
     try:
-        return apply_saved_edits(select(with_episodes(summary), index=summary.get("episode")), folder)
+        summary = from_json(Summary, document)
+        summary = summary if "episodes" in document else convert_to_episode(summary)
+        return apply_saved_edits(select(summary, index=summary.episode), folder)
     except (AttributeError, KeyError, TypeError, ValueError) as error:
+        reason = str(error) if isinstance(error, ValueError) else repr(error)
         raise InputError.single(
-            folder / SUMMARY_FILE, f"has an invalid diagnosis: {error!r}", _REINGEST_HINT
+            folder / SUMMARY_FILE, f"has an invalid diagnosis: {reason}", _REINGEST_HINT
         ) from None

@@ -12,7 +12,7 @@ from meshlab.incident.parse.shifts import describe_shift
 from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.overview import build_overview
 from meshlab.incident.report.from_logs.particulars import list_particulars
-from meshlab.incident.report.from_logs.summary import Summary
+from meshlab.incident.summary.records import Summary
 
 
 def render_diagnosis(summary: Summary) -> str:
@@ -20,7 +20,7 @@ def render_diagnosis(summary: Summary) -> str:
     overview = {label: entries for label, entries in build_overview(summary).items() if label != "warning"}
     return render(
         "views/diagnosis.html",
-        headline=summary["headline"],
+        headline=summary.headline,
         parts=overview,
         folded=list_particulars(summary),
         plot=_render_plot(summary),

@@ -62,4 +62,4 @@ def test_the_profile_reads_the_recorded_clock():
 def test_a_healthy_log_shows_no_fault():
     """The log has the pod's start, and its lines about slots and roots once it had caught up."""
     incident = meshlab.load_incident(RECORDINGS / "healthy.log")
-    assert not incident.ongoing and incident._summary["ranking"]["causes"] == []
+    assert not incident.ongoing and not incident._summary.ranking.causes

@@ -7,6 +7,8 @@ from meshlab.incident import diagnosis
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.episodes.progress import STALL_KINDS
 from meshlab.incident.parse.parsers.chains import ethereum, solana, tron
+from meshlab.incident.summary.records import Summary
+from meshlab.incident.summary.serialization import from_json, to_json
 from support.chain_evidence import BLOCK_LINES, load_files, repeat, write_log
 
 STALLS = {
@@ -20,7 +22,7 @@ ENGINE_REFUSES = "Execution engine call failed  error: tcp connect error: Connec
 
 def triage(folder, program, lines):
     log = write_log(program, repeat(BLOCK_LINES[program], end_s=600) + lines)
-    return load_files(folder, {f"{program}.log": log})._summary
+    return to_json(load_files(folder, {f"{program}.log": log})._summary)
 
 
 def list_causes(summary):
@@ -47,12 +49,14 @@ def test_rule_gives_the_same_cause_as_without_refutation(fault, tmp_path, monkey
     summary = triage(tmp_path, program, lines)
     if fault in STALLS:
         assert (summary["ongoing"], list_causes(summary)) == (False, set())
-        assert summary["findings"][0]["proof"][0] in format_diagnosis(summary, verbose=True)
+        assert summary["findings"][0]["proof"][0] in format_diagnosis(
+            from_json(Summary, summary), verbose=True
+        )
     elif fault not in list_causes(summary):
         # The rule is for another program's log. Release 0.4.0 refuted nothing.
         monkeypatch.setattr(diagnosis, "refute_by_progress", lambda signal, _: signal)
         assert list_causes(triage(tmp_path, program, lines)) <= list_causes(summary)
-        assert f"{program}.log:" in format_diagnosis(summary)
+        assert f"{program}.log:" in format_diagnosis(from_json(Summary, summary))
 
 
 @pytest.mark.parametrize(

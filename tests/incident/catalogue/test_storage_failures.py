@@ -51,5 +51,5 @@ def test_first_cause(name, tmp_path):
     for file, text in files.items():
         (tmp_path / "logs" / file).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "logs" / file).write_text(text)
-    summary = analyse_files([tmp_path / "logs"], tmp_path / "incident").summary
+    summary = analyse_files([tmp_path / "logs"], tmp_path / "incident").to_dict()
     assert summary["ranking"]["causes"][0]["fault"] == fault

@@ -12,6 +12,7 @@ from meshlab.incident.clocks.file_zones import FileZones, is_container_log
 from meshlab.incident.clocks.local_times import convert_series
 from meshlab.incident.clocks.zones import parse_zone
 from meshlab.incident.pipeline import has_outdated_zones
+from meshlab.incident.summary.serialization import to_json
 from support.chain_evidence import load_files
 
 BERLIN = ZoneInfo("Europe/Berlin")
@@ -55,7 +56,7 @@ def write_statement(files):
 
 
 def get_stall(incident):
-    (replica,) = incident._summary["replicas"]
+    (replica,) = to_json(incident._summary)["replicas"]
     (stall,) = (one for one in replica["intervals"] if one["state"] == "stalled")
     return stall["start"], stall["end"] - stall["start"]
 
@@ -71,7 +72,9 @@ def test_a_clock_change_does_not_alter_an_outage(day, format_time, tmp_path):
         tmp_path, {"heights.csv": write_heights(day, format_time)}, timezone="Europe/Berlin"
     )
     assert get_stall(incident) == pytest.approx((day + STALL_START_S, STALL_S), abs=61)
-    assert ["02:00" in text for text in incident._summary["clock_warnings"]] == [True] * (day == AUTUMN)
+    assert ["02:00" in text for text in to_json(incident._summary)["clock_warnings"]] == [True] * (
+        day == AUTUMN
+    )
 
 
 def test_a_clock_change_does_not_alter_failed_requests(tmp_path):
@@ -100,7 +103,7 @@ def test_a_log_in_local_time_follows_the_end_of_summer_time(seconds, tmp_path):
         tmp_path, {"geth.log": write_log(AUTUMN, BERLIN, seconds)}, timezone="Europe/Berlin"
     )
     assert list_log_times(incident) == pytest.approx([AUTUMN + second for second in seconds], abs=2)
-    assert len(incident._summary["clock_warnings"]) == 1
+    assert len(to_json(incident._summary)["clock_warnings"]) == 1
 
 
 @pytest.mark.parametrize("names", [[LOG], [LOG, "heights.csv"], ["geth.log", "heights.csv"]])
@@ -108,7 +111,7 @@ def test_the_default_zone_does_not_move_a_log_in_utc(names, tmp_path):
     files = {name: write_log(WINTER) if name.endswith(".log") else write_heights(WINTER) for name in names}
     incident = load_files(tmp_path, files, timezone="Europe/Berlin")
     assert list_log_times(incident)[0] == pytest.approx(WINTER, abs=2)
-    assert not incident._summary["clock_warnings"]
+    assert not to_json(incident._summary)["clock_warnings"]
 
 
 def test_a_zone_in_the_header_precedes_the_default(tmp_path):
@@ -127,7 +130,7 @@ def test_the_statement_gives_each_file_its_zone(tmp_path):
     )
     assert get_stall(incident)[0] == pytest.approx(WINTER + STALL_START_S, abs=61)
     assert list_log_times(incident)[0] == pytest.approx(WINTER, abs=2)
-    (warning,) = incident._summary["clock_warnings"]
+    (warning,) = to_json(incident._summary)["clock_warnings"]
     assert "lost.csv" in warning
 
 
@@ -135,12 +138,12 @@ def test_the_statement_gives_each_file_its_zone(tmp_path):
 def test_equal_heights_at_different_times_give_advice_that_corrects_them(default, tmp_path):
     files = {"heights.csv": write_heights(WINTER), LOG: write_log(WINTER)}
     incident = load_files(tmp_path, files, cluster="hardened", timezone=default)
-    (warning,) = incident._summary["clock_warnings"]
+    (warning,) = to_json(incident._summary)["clock_warnings"]
     assert warning in incident.notes and "+01:00" in format_diagnosis(incident._summary)
     folder = incident.save(tmp_path / "saved")
     (folder / "statement.yaml").write_text(write_statement(warning.split("`")[1].removeprefix("files: ")))
     for corrected in (incident.with_statement(folder / "statement.yaml"), meshlab.load_incident(folder)):
-        assert not corrected._summary["clock_warnings"]
+        assert not to_json(corrected._summary)["clock_warnings"]
         assert get_stall(corrected)[0] == pytest.approx(WINTER + STALL_START_S, abs=61)
 
 

@@ -3,6 +3,7 @@
 import pytest
 
 from meshlab.incident.detect.chains import sync_health
+from meshlab.incident.summary.serialization import to_json
 from support.chain_evidence import BLOCK_LINES, START, load_files, repeat, write_log, write_series
 
 FAULT_S = 600
@@ -65,7 +66,7 @@ PHASES = [
 def read_end(folder, files):
     """Return the last state of the only replica, its reason, and whether the incident is ongoing."""
     incident = load_files(folder, files)
-    (replica,) = incident._summary["replicas"]
+    (replica,) = to_json(incident._summary)["replicas"]
     return replica["intervals"][-1]["state"], replica["intervals"][-1]["reason"], bool(incident.ongoing)
 
 

@@ -13,6 +13,8 @@ from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.report.actions import list_advice_actions
 from meshlab.incident.report.counterfactuals import can_use_kms, with_kms_unseal
 from meshlab.incident.store.topology import PLACEHOLDER_ORIGIN
+from meshlab.incident.summary.causes import Ranking
+from meshlab.incident.summary.serialization import from_json
 from meshlab.model.spec import reference
 
 QUORUM_WORDS = re.compile(r"Vault|etcd|unseal|control plane|\bvote|towards \w* ?quorum")
@@ -64,7 +66,7 @@ def test_kms_seal_needs_an_instance(version, machine, is_possible):
 
 
 def test_resolved_incident_has_nothing_to_do_now():
-    ranking = {"decide_by": [], "advice": [build_fault_advice(FAULTS["machine-lost"], "master-2")]}
+    ranking = from_json(Ranking, {"advice": [build_fault_advice(FAULTS["machine-lost"], "master-2")]})
     assert [action.kind for action in list_advice_actions(ranking)] == ["now", "never"]
     assert [action.kind for action in list_advice_actions(ranking, is_resolved=True)] == [
         "if it recurs",

@@ -10,6 +10,8 @@ from small_shop import Shop, ago, condition
 from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.importers.snapshot import Health, system_record
 from meshlab.incident.pipeline import analyse_files
+from meshlab.incident.summary.records import Summary
+from meshlab.incident.summary.serialization import from_json
 from meshlab.model import InputError
 
 CART = "Pod shop/cart-5d9c7b6f48-k2m4x"
@@ -257,7 +259,7 @@ def test_last_fatal_line_is_on_the_screen(shop, tmp_path, trace, prefix):
         summary = shop.triage(tmp_path)
     else:
         summary = triage_files(tmp_path, {"app.log": "\n".join(lines) + "\n"})
-    first_quote = format_diagnosis(summary).split("  | ")[1]
+    first_quote = format_diagnosis(from_json(Summary, summary)).split("  | ")[1]
     assert "the decisive words" in " ".join(first_quote.split())
 
 

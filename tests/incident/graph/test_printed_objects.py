@@ -58,7 +58,7 @@ def triage(tmp_path):
         for name, text in files.items():
             (tmp_path / f"{name}.txt").write_text(text)
         paths = [tmp_path / f"{name}.txt" for name in files]
-        return analyse_files(paths, tmp_path / "incident").summary["ranking"]["causes"]
+        return analyse_files(paths, tmp_path / "incident").to_dict()["ranking"]["causes"]
 
     return run
 

@@ -10,6 +10,8 @@ from small_shop import NOW, PORT, Shop, ago, condition
 from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.importers.snapshot import Health, system_record
 from meshlab.incident.graph.needed_logs import ContainerLog, MachineLog, list_needed_logs
+from meshlab.incident.summary.records import Summary
+from meshlab.incident.summary.serialization import from_json
 from meshlab.model import Topology
 
 CART = "Pod shop/cart-5d9c7b6f48-k2m4x"
@@ -454,7 +456,7 @@ def test_overview_fits_one_screen_however_much_fails(shop, tmp_path):
             name, *(f"FATAL {word} {level} {'unbroken' * 40} {'word ' * 200}" for level in "xyz"), end_s=60
         )
     summary = shop.triage(tmp_path)
-    lines = format_diagnosis(summary).splitlines()
+    lines = format_diagnosis(from_json(Summary, summary)).splitlines()
     assert len(summary["failing"]) == 90
     command = summary["ranking"]["advice"][0]["commands"][0]
     assert command in map(str.strip, lines), "a command is never wrapped, so that it can be copied"

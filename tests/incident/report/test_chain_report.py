@@ -2,6 +2,7 @@
 
 import json
 import re
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -13,6 +14,7 @@ from meshlab.incident.report.document import build_report
 from meshlab.incident.report.episode.facts import collect_facts
 from meshlab.incident.report.episode.replay import NotSimulated, simulate_cause
 from meshlab.incident.report.from_logs.replicas import list_outages
+from meshlab.incident.summary.written import Written
 from meshlab.views.plots.lag import plot_lags
 
 START = datetime(2026, 9, 14, 9, tzinfo=UTC)
@@ -69,7 +71,7 @@ def test_outage_has_one_duration_in_the_headline_the_finding_and_the_summary(tmp
     incident, summary = load(tmp_path, write_geth())
     (outage,) = list_outages(summary)
     (finding,) = (one for one in incident.findings if "replica_state" in one.details)
-    texts = (summary["headline"], finding.text, outage.describe(summary))
+    texts = (summary.headline, finding.text, outage.describe(summary))
     assert [re.search(r"for (\d[\w ]*?)(?:[,;.]| from|$)", text)[1] for text in texts] == ["11 min"] * 3
 
 
@@ -108,5 +110,9 @@ def test_written_impact_replaces_the_unknown_one(tmp_path):
         return any("downtime unknown" in statement.text for statement in facts.impact)
 
     assert is_called_unknown()
-    summary["episodes"][summary["episode"]]["written"] = {"impact": "No client noticed."}
+    summary = replace(
+        summary,
+        episodes=(replace(summary.selected, written=Written(impact="No client noticed.")),),
+        episode=0,
+    )
     assert not is_called_unknown()

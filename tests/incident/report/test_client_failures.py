@@ -13,7 +13,7 @@ from meshlab.incident.pipeline import analyse_files
 
 def find_failures(folder: Path, error: str, count: int, interval_s: float = 30.0) -> list[dict]:
     log = write_kubelet_log(folder / "logs", error, count, interval_s)
-    return analyse_files([log], folder / "incident").summary["client_failures"]
+    return analyse_files([log], folder / "incident").to_dict()["client_failures"]
 
 
 @pytest.mark.parametrize(

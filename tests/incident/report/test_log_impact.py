@@ -13,7 +13,6 @@ import pytest
 from meshlab.base.reporting.blocks import Statement
 from meshlab.incident.cases import KnownCause, save_case
 from meshlab.incident.catalogue.table import FAULTS
-from meshlab.incident.detect.capture import Capture
 from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.impact.assessment import assess_impact
 from meshlab.incident.impact.service import Impact
@@ -26,10 +25,12 @@ from meshlab.incident.report.episode.replay import simulate_cause
 from meshlab.incident.report.html import html
 from meshlab.incident.report.timeline import build_timeline
 from meshlab.incident.store.rows import EvidenceRow
+from meshlab.incident.summary.causes import Cause, Ranking
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.spec import reference
 from meshlab.simulate.scenario.file import load_scenario
 from support.log_reports import build_log_report, render_markdown
+from support.summaries import make_summary
 
 LogAnalyser = Callable[..., PipelineResult]
 
@@ -272,15 +273,8 @@ def test_report_with_spec_includes_simulations(analyse_log, cluster) -> None:
 
 def test_action_names_price_and_saving() -> None:
     killed = make_finding("oom-kill", "tron", 100, 700)
-    ranking = {"causes": [{"findings": [0], "probability": 0.9}], "decide_by": [], "advice": []}
-    summary = {
-        "ranking": ranking,
-        "findings": [killed.to_dict()],
-        "episode": None,
-        "episodes": [],
-        "background": [],
-    }
-    summary["capture"] = Capture().to_dict()
+    cause = Cause("tron was killed", killed.kind, 1.0, killed.fault or killed.kind, findings=(0,))
+    summary = make_summary(ranking=Ranking((cause,)), findings=(killed,))
     incident = make_incident(killed)
     (action,) = list_actions(incident, summary, simulate_cause(incident, summary))
     assert "USD per month" in action.text and re.search(r"saves .* of tron", action.why)

@@ -109,4 +109,4 @@ def test_triage_agrees(fields, lost, down, tmp_path):
 def test_log_is_named_after_its_pod_and_client(name, machine, tmp_path):
     files = {f"{name}.log": write_log("lighthouse", repeat(BLOCK_LINES["lighthouse"]))}
     summary = load_files(tmp_path, files, cluster=add_ethereum_workload(mode="archive"))._summary
-    assert [replica["machine"] for replica in summary["replicas"]] == [machine]
+    assert [replica.machine for replica in summary.replicas] == [machine]

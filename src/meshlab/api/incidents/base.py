@@ -27,10 +27,9 @@ from meshlab.incident.edits.model import Edits, EpisodeEdits
 from meshlab.incident.edits.storage import EditsRead
 from meshlab.incident.loading import open_incident
 from meshlab.incident.record import get_applied_zones
-from meshlab.incident.report.from_logs.summary import (
-    selected,
-)
 from meshlab.incident.report.from_logs.user_impact import apply_stated_impact
+from meshlab.incident.summary.causes import Ranking
+from meshlab.incident.summary.records import Summary
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -44,7 +43,7 @@ class AnalysedIncident(Corrections, Result):
     """Ranks and replays the stored evidence once, and shares that work with edited copies; see `Incident`."""
 
     def __init__(
-        self, stored: record.Incident, summary: Mapping[str, Any], scratch: Path, seed: int, edits: Edits = ()
+        self, stored: record.Incident, summary: Summary, scratch: Path, seed: int, edits: Edits = ()
     ) -> None:
         """Wrap the `stored` evidence and its `summary`, the JSON of the log diagnosis with `edits` applied."""
         assert stored.folder is not None
@@ -66,10 +65,10 @@ class AnalysedIncident(Corrections, Result):
 
     @property
     def _is_stated(self) -> bool:
-        return "statement" in selected(self._summary)
+        return self._summary.selected.statement is not None
 
     @property
-    def _measured_summary(self) -> Mapping[str, Any]:
+    def _measured_summary(self) -> Summary:
         """The diagnosis as it is shown, with the impact in the stated period."""
         return apply_stated_impact(self._stored_incident, self._summary)
 
@@ -80,11 +79,11 @@ class AnalysedIncident(Corrections, Result):
     @property
     def _editor(self) -> EpisodeEditor:
         return EpisodeEditor(
-            self._stored_incident, self._summary, frames.sort_causes(self._ranking), self._edits
+            self._stored_incident, self._summary, frames.sort_causes(self._summary), self._edits
         )
 
     def _with_edits(self, edits: Edits) -> Self:
-        select_edited = not selected(self._summary) or any(edit.is_stated for edit in edits[-1:])
+        select_edited = self._summary.episode is None or any(edit.is_stated for edit in edits[-1:])
         summary = apply_edits(
             self._summary, edits, self._stored_incident.topology, select_edited=select_edited
         )
@@ -93,7 +92,7 @@ class AnalysedIncident(Corrections, Result):
     def _with_file_zones(self, zones: Mapping[str, str]) -> Self:
         if (
             self.recorded
-            or not self._summary["files"]
+            or not self._summary.files
             or zones == get_applied_zones(self._stored_incident.about)
         ):
             return self
@@ -140,7 +139,7 @@ class AnalysedIncident(Corrections, Result):
         )
         return replicas if is_partial else [state_fault(fault, setup.zero) for fault in setup.scenario.faults]
 
-    def _copy(self, summary: Mapping[str, Any], edits: Edits) -> Self:
+    def _copy(self, summary: Summary, edits: Edits) -> Self:
         incident = type(self)(self._stored_incident, summary, self._temporary_dir, self._seed, edits)
         incident._source_note = self._source_note
         incident._edits_read = self._edits_read
@@ -152,28 +151,25 @@ class AnalysedIncident(Corrections, Result):
         from meshlab.incident.report.episode.replay import simulate_cause
 
         summary = self._summary
-        if summary["episode"] not in self._simulations:
+        if summary.episode not in self._simulations:
             with NotebookProgressBar("Replaying the incident"):
-                self._simulations[summary["episode"]] = simulate_cause(
+                self._simulations[summary.episode] = simulate_cause(
                     self._stored_incident, summary, self._seed
                 )
-        return self._simulations[summary["episode"]]
+        return self._simulations[summary.episode]
 
     @property
-    def _ranking(self) -> Mapping[str, Any]:
+    def _ranking(self) -> Ranking:
         """The ranked causes as JSON. ``"quiet"`` means that no fault was seen; a cause's ``"for"`` is its evidence."""
-        return {
-            **self._summary["ranking"],
-            "unexplained_lines": selected(self._summary).get("unexplained_lines", ()),
-        }
+        return self._summary.ranking
 
     @property
     def _anything_parsed(self) -> bool:
         return (
             self.recorded
-            or not self._summary["files"]
-            or bool(self._summary["episodes"])
-            or any(file["rows"] for file in self._summary["files"])
+            or not self._summary.files
+            or bool(self._summary.episodes)
+            or any(file.rows for file in self._summary.files)
         )
 
     def _build_report(self, designs: Sequence[Counterfactual] = ()) -> Report:

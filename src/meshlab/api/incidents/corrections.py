@@ -18,14 +18,7 @@ from meshlab.api.incidents.inputs import PathArgument
 from meshlab.api.result import Table
 from meshlab.incident.clocks.zones import get_tzinfo
 from meshlab.incident.edits.editing import EpisodeEditor
-from meshlab.incident.edits.model import (
-    MAX_TEXT_LENGTH,
-    ChosenEvent,
-    Edits,
-    EpisodeEdits,
-    TimelineEvent,
-    clean_text,
-)
+from meshlab.incident.edits.model import MAX_TEXT_LENGTH, Edits, EpisodeEdits, clean_text
 from meshlab.incident.edits.statement import (
     get_midpoint,
     merge_statement,
@@ -38,6 +31,7 @@ from meshlab.incident.episodes.scope import seconds
 from meshlab.incident.loading import save_incident
 from meshlab.incident.report.timeline import IncidentTimeline
 from meshlab.incident.store.chats import select_notes
+from meshlab.incident.summary.written import ChosenEvent, TimelineEvent
 from meshlab.model import InputError
 
 EvidenceArgument = str | Iterable[str] | pd.DataFrame

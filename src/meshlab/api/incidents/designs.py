@@ -20,7 +20,6 @@ from meshlab.api import arguments
 from meshlab.api.incidents.frames import tabulate_counterfactuals
 from meshlab.api.incidents.inputs import PathArgument
 from meshlab.api.result import SHOWN, Table, as_warnings
-from meshlab.incident.episodes.scope import Summary
 from meshlab.incident.record import Incident
 from meshlab.incident.report.compared_requests import MAX_FAILOVER_S
 from meshlab.incident.report.counterfactuals import (
@@ -43,6 +42,7 @@ from meshlab.incident.report.savings import (
     list_drawbacks,
     select_worthwhile,
 )
+from meshlab.incident.summary.records import Summary
 from meshlab.model import InputError, Topology
 from meshlab.model.spec import load
 from meshlab.model.topology import UnknownComponent

@@ -1,25 +1,20 @@
-"""Build the DataFrames that the methods of `Incident` return.
-
-Most functions read the `summary`, which is the JSON document of a log diagnosis. In it, a "finding" is one
-detected symptom or change, an "episode" is a period of related findings, and the "ranking" lists the candidate
-causes. The key ``"proof"`` holds citations of log lines. A cause has its supporting evidence under ``"for"``,
-and the causes that tie with it under ``"alike"``.
-"""
+"""Build the DataFrames that the methods of `Incident` return."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
-from meshlab.incident.detect.chains.replicas import read_intervals
 from meshlab.incident.report.facts import Milestone
 from meshlab.incident.report.from_logs.changes import get_trigger, list_changes
-from meshlab.incident.report.from_logs.content import citation, quotes
-from meshlab.incident.report.from_logs.summary import numbers, seconds, selected
+from meshlab.incident.report.from_logs.content import quotes
+from meshlab.incident.report.from_logs.summary import numbers, seconds
 from meshlab.incident.store.events import format_rfc3339
+from meshlab.incident.summary.causes import Cause
+from meshlab.incident.summary.records import Summary
 
 if TYPE_CHECKING:
     from meshlab.incident.report.actions import Action
@@ -40,30 +35,35 @@ def sort_chains_first(frame: pd.DataFrame, topology: Topology) -> pd.DataFrame:
     return frame.loc[sorted(frame.index, key=lambda name: name not in chains)]
 
 
-def tabulate_findings(summary: Mapping[str, Any]) -> pd.DataFrame:
+def tabulate_findings(summary: Summary) -> pd.DataFrame:
     """Return one row per finding, numbered as in the report of saved logs."""
     episode_numbers = {}
-    for number, episode in enumerate(summary["episodes"], 1):
-        for index in episode["findings"]:
+    for number, episode in enumerate(summary.episodes, 1):
+        for index in episode.findings:
             episode_numbers[index] = number
     rows = []
     for index in numbers(summary):
-        finding = summary["findings"][index]
-        times = _parse_span(finding["began"], finding["ended"])
-        details = _get_fields_and_evidence(finding, ("component", "kind", "state", "text"))
+        finding = summary.findings[index]
+        times = _parse_span(finding.began, finding.ended)
+        details = (finding.component, finding.kind, finding.state, finding.text, ", ".join(finding.proof))
         rows.append((*times, *details, episode_numbers.get(index)))
     columns = dict.fromkeys(("component", "kind", "state", "description", "evidence"), TEXT_DTYPE)
     return _number_rows(build_frame(rows, **_TIME_SPAN_COLUMNS, **columns, episode="Int64"), "finding")
 
 
-def tabulate_state(summary: Mapping[str, Any]) -> pd.DataFrame:
+def tabulate_state(summary: Summary) -> pd.DataFrame:
     """Return one row per check of the state at capture, failing ones first."""
-    checks = sorted(summary["capture"]["checks"], key=lambda check: check["healthy"] is not False)
+    checks = sorted(summary.capture.checks, key=lambda check: check.healthy is not False)
     rows = [
         (
-            *_get_fields_and_evidence(check, ("kind", "name", "node", "healthy", "status")),
-            _parse_time(check["since"]),
-            check.get("namespace", ""),
+            check.kind,
+            check.name,
+            check.node,
+            check.healthy,
+            check.status,
+            ", ".join(check.proof),
+            _parse_time(check.since),
+            check.namespace,
         )
         for check in checks
     ]
@@ -80,19 +80,19 @@ def tabulate_state(summary: Mapping[str, Any]) -> pd.DataFrame:
     )
 
 
-def tabulate_failing(summary: Mapping[str, Any]) -> pd.DataFrame:
+def tabulate_failing(summary: Summary) -> pd.DataFrame:
     """Return one row per object that was failing at capture. Stores of earlier releases have none."""
     rows = [
-        _get_fields_and_evidence(failure, ("object", "explanation", "caused_by"))
-        for failure in summary.get("failing", ())
+        (failure.object, failure.explanation, failure.caused_by, ", ".join(failure.proof))
+        for failure in summary.failing
     ]
     return build_frame(rows, **dict.fromkeys(("object", "explanation", "caused_by", "evidence"), TEXT_DTYPE))
 
 
-def tabulate_replicas(summary: Mapping[str, Any]) -> pd.DataFrame:
+def tabulate_replicas(summary: Summary) -> pd.DataFrame:
     """Return one row per state of each chain replica, in time order."""
     rows = []
-    for one in read_intervals(summary):
+    for one in summary.intervals:
         times = (format_rfc3339(time) if one.is_dated else None for time in (one.start, one.end))
         start, end, _ = _parse_span(*times)
         details = one.duration_s, one.machine, one.height, ", ".join(one.evidence)
@@ -103,17 +103,17 @@ def tabulate_replicas(summary: Mapping[str, Any]) -> pd.DataFrame:
     )
 
 
-def tabulate_episodes(summary: Mapping[str, Any]) -> pd.DataFrame:
+def tabulate_episodes(summary: Summary) -> pd.DataFrame:
     """Return one row per episode, in time order."""
     rows = [
         (
-            *_parse_span(episode["from"], episode["to"]),
-            episode["resolved"],
-            episode["title"],
-            ", ".join(episode["components"]),
-            index == summary["episode"],
+            *_parse_span(episode.start, episode.end),
+            episode.resolved,
+            episode.title,
+            ", ".join(episode.components),
+            index == summary.episode,
         )
-        for index, episode in enumerate(summary["episodes"])
+        for index, episode in enumerate(summary.episodes)
     ]
     frame = build_frame(
         rows,
@@ -126,14 +126,19 @@ def tabulate_episodes(summary: Mapping[str, Any]) -> pd.DataFrame:
     return _number_rows(frame, "episode")
 
 
-def tabulate_anomalies(summary: Mapping[str, Any]) -> pd.DataFrame:
+def tabulate_anomalies(summary: Summary) -> pd.DataFrame:
     """Return one row per unusual message template of the selected episode."""
     rows = [
         (
-            _parse_time(anomaly["at"]),
-            *_get_fields_and_evidence(anomaly, ("reason", "count", "component", "template", "raw")),
+            _parse_time(anomaly.at),
+            anomaly.reason,
+            anomaly.count,
+            anomaly.component,
+            anomaly.template,
+            anomaly.raw,
+            ", ".join(anomaly.proof),
         )
-        for anomaly in selected(summary).get("anomalies", ())
+        for anomaly in summary.selected.anomalies
     ]
     columns = dict.fromkeys(("component", "template", "text", "evidence"), TEXT_DTYPE)
     return _number_rows(
@@ -141,15 +146,16 @@ def tabulate_anomalies(summary: Mapping[str, Any]) -> pd.DataFrame:
     )
 
 
-def tabulate_changes(summary: Mapping[str, Any]) -> pd.DataFrame:
+def tabulate_changes(summary: Summary) -> pd.DataFrame:
     """Return one row per change, the latest first."""
     rows = [
         (
-            _parse_time(change["at"]),
-            *_get_fields_and_evidence(change, ("text",)),
-            *(change.get(key) or None for key in ("action", "object", "undo")),
+            _parse_time(change.at),
+            change.text,
+            ", ".join(change.proof),
+            *(text or None for text in (change.action, change.object, change.undo)),
             change == get_trigger(summary),
-            change.get("undo_note") or None,
+            change.undo_note or None,
         )
         for change in list_changes(summary)
     ]
@@ -167,40 +173,41 @@ def tabulate_timeline(milestones: Iterable[Milestone]) -> pd.DataFrame:
     return _number_rows(build_frame(rows, time=TIME_DTYPE, **texts), "entry")
 
 
-def sort_causes(ranking: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+def sort_causes(summary: Summary) -> list[Cause]:
     """Return the causes by probability, with one entry for an unknown cause and one for no fault."""
-    empty_fields = {"components": (), "at": None, "for": (), "alike": ()}
+    ranking = summary.ranking
     fallback_causes = [
-        {
-            **empty_fields,
-            "name": "unknown cause",
-            "kind": UNKNOWN_CAUSE,
-            "for": ranking.get("unexplained_lines", ()),
-            "probability": ranking["none_of_these"],
-        },
-        {**empty_fields, "name": "no fault", "kind": NO_FAULT, "probability": ranking["nothing_failed"]},
+        Cause(
+            "unknown cause",
+            UNKNOWN_CAUSE,
+            ranking.none_of_these,
+            supporting=summary.selected.unexplained_lines,
+        ),
+        Cause("no fault", NO_FAULT, ranking.nothing_failed),
     ]
-    by_probability = sorted(fallback_causes, key=lambda cause: -cause["probability"])
-    return [*ranking["causes"], *(fallback_causes if ranking["causes"] else by_probability)]
+    by_probability = sorted(fallback_causes, key=lambda cause: -cause.probability)
+    return [*ranking.causes, *(fallback_causes if ranking.causes else by_probability)]
 
 
-def tabulate_causes(ranking: Mapping[str, Any]) -> pd.DataFrame:
+def tabulate_causes(summary: Summary) -> pd.DataFrame:
     """Return one row per ranked cause."""
     rows = [
         (
-            cause["name"],
-            cause["probability"],
-            cause["kind"],
-            ", ".join(cause["components"]),
-            _parse_time(cause["at"]),
-            ", ".join(dict.fromkeys(map(citation, cause["for"]))),
-            ", ".join(cause["alike"]),
-            *(cause.get("role"), cause.get("confidence"), "; ".join(cause.get("confidence_evidence", ()))),
+            cause.name,
+            cause.probability,
+            cause.kind,
+            ", ".join(cause.components),
+            _parse_time(cause.at),
+            ", ".join(dict.fromkeys(line.location for line in cause.supporting)),
+            ", ".join(cause.alike),
+            cause.role or None,
+            cause.confidence or None,
+            "; ".join(cause.confidence_evidence),
             next((quote.text for quote in quotes(cause)), None),
-            cause.get("resolved"),
-            cause.get("object"),
+            cause.resolved,
+            cause.object,
         )
-        for cause in sort_causes(ranking)
+        for cause in sort_causes(summary)
     ]
     columns = {
         "kind": TEXT_DTYPE,
@@ -218,20 +225,20 @@ def tabulate_causes(ranking: Mapping[str, Any]) -> pd.DataFrame:
     return _number_rows(build_frame(rows, cause=TEXT_DTYPE, probability=FLOAT_DTYPE, **columns), "rank")
 
 
-def tabulate_files(summary: Mapping[str, Any]) -> pd.DataFrame:
+def tabulate_files(summary: Summary) -> pd.DataFrame:
     """Return the line counts of each input file, and the reason for anything that was not read."""
     problems: dict[str, list[str]] = {}
-    for file in summary["unread"]:
-        problems.setdefault(file["path"], []).append(file["why"])
+    for file in summary.unread:
+        problems.setdefault(file.path, []).append(file.why)
     rows = [
         (
-            file["path"],
-            ", ".join(file["formats"]),
-            file["rows"],
-            file["not_understood"],
-            "; ".join(problems.pop(file["path"], ())),
+            file.path,
+            ", ".join(file.formats),
+            file.rows,
+            file.not_understood,
+            "; ".join(problems.pop(file.path, ())),
         )
-        for file in summary["files"]
+        for file in summary.files
     ]
     rows += [(name, "", 0, 0, "; ".join(reasons)) for name, reasons in problems.items()]
     frame = build_frame(
@@ -297,8 +304,3 @@ def _parse_span(start: str | None, end: str | None) -> tuple[datetime | None, da
         _parse_time(end),
         round(seconds(end) - seconds(start), 6) if start and end else None,
     )
-
-
-def _get_fields_and_evidence(item: Mapping[str, Any], keys: tuple[str, ...]) -> tuple[Any, ...]:
-    """Return some values of an item, followed by its evidence."""
-    return *(item.get(key) for key in keys), ", ".join(item["proof"])

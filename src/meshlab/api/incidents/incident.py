@@ -2,7 +2,7 @@
 
 The evidence is either saved logs or a "recording", which also has the results of health probes made during the
 failure. A "finding" is one detected symptom or change, and an "episode" is a period of related findings.
-`AnalysedIncident` holds `_summary` (the diagnosis as JSON), `_ranking` (its causes) and `_simulation` (the replay).
+`AnalysedIncident` holds `_summary` (the diagnosis), `_ranking` (its causes) and `_simulation` (the replay).
 """
 
 from __future__ import annotations
@@ -28,15 +28,8 @@ from meshlab.base.folders import write_document
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.rank.scenario import NO_DESIGN, has_topology
 from meshlab.incident.record import get_requested_period
-from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.overview import MAX_LINES, build_overview, format_sections
-from meshlab.incident.report.from_logs.summary import (
-    list_confirmed,
-    numbered,
-    numbers,
-    period,
-    selected,
-)
+from meshlab.incident.report.from_logs.summary import list_confirmed, numbered, numbers, period
 from meshlab.incident.store.events import require_unchanged_sources
 from meshlab.model import InputError, MeshlabError, Topology
 from meshlab.model.topology import UnknownComponent
@@ -70,7 +63,7 @@ class Incident(AnalysedIncident):
     @property
     def ongoing(self) -> bool | None:
         """Whether a fault was active when the evidence was captured; None if the evidence cannot tell."""
-        return None if self._summary["ongoing"] is None else bool(self._summary["ongoing"])
+        return self._summary.ongoing
 
     @property
     def topology(self) -> Topology | None:
@@ -90,15 +83,15 @@ class Incident(AnalysedIncident):
         if self._edits and (title := self.details["title"]):
             return title
         if confirmed := list_confirmed(self._ranking):
-            is_confirmed = selected(self._summary).get("statement", {}).get("has_cause", True)
-            label = "Confirmed cause" if is_confirmed else "Stated faults"
-            conclusion = f"{label}: {' and '.join(cause['name'] for cause in confirmed)}"
-            return ". ".join(filter(None, (self._measured_summary.get("users_saw"), conclusion)))
-        if not self._summary["files"]:
+            statement = self._summary.selected.statement
+            label = "Stated faults" if statement and not statement.has_cause else "Confirmed cause"
+            conclusion = f"{label}: {' and '.join(cause.name for cause in confirmed)}"
+            return ". ".join(filter(None, (self._measured_summary.users_saw, conclusion)))
+        if not self._summary.files:
             return "No evidence and no cause: state the incident with with_period() and with_faults()"
         if not self._anything_parsed:
             return "No diagnosis: no line is in a recognised log format"
-        return str(self._measured_summary["headline"])
+        return self._measured_summary.headline
 
     @property
     def notes(self) -> Sequence[str]:
@@ -107,7 +100,7 @@ class Incident(AnalysedIncident):
         return (
             describe_coverage(summary),
             *describe_caveats(self._stored_incident, summary, parsed=self._anything_parsed),
-            *summary.get("history_notes", ()),
+            *summary.history_notes,
         )
 
     def state(self) -> pd.DataFrame:
@@ -163,7 +156,7 @@ class Incident(AnalysedIncident):
         >>> load_incident("slow-disk").select(at="2026-03-10 03:15").causes().loc[1, "kind"]
         'slow-disk'
         """
-        episode_count = len(self._summary["episodes"])
+        episode_count = len(self._summary.episodes)
         if episode is not None and (at is not None or not episode_count):
             raise InputError.single(
                 "episode", "cannot be combined with at=" if episode_count else "no episode was found"
@@ -267,7 +260,7 @@ class Incident(AnalysedIncident):
             ``role``, ``confidence``, ``confidence_evidence``, ``quote`` (the decisive line), ``resolved`` and
             ``object`` (the lowest failing object). The operator's cause has the confidence ``confirmed``.
         """
-        causes = frames.tabulate_causes(self._ranking)
+        causes = frames.tabulate_causes(self._summary)
         return causes if self._anything_parsed else causes.head(0)
 
     def to_frame(self) -> pd.DataFrame:
@@ -299,7 +292,7 @@ class Incident(AnalysedIncident):
 
         impact = assess_impact(self._stored_incident, self._summary)
         topology = self._stored_incident.topology
-        is_resolved = bool(selected(self._summary).get("resolved"))
+        is_resolved = bool(self._summary.selected.resolved)
         return tabulate_outages(
             impact, self._simulation.predicted_s, is_resolved, topology, self._simulation.notes
         )
@@ -378,10 +371,10 @@ class Incident(AnalysedIncident):
 
         title = "Recommended actions"
         actions = list_actions(self._stored_incident, self._summary, self._simulation)
-        if actions and self._ranking["causes"]:
-            top_cause = self._ranking["causes"][0]
+        if actions and self._ranking.causes:
+            top_cause = self._ranking.causes[0]
             condition = "For the confirmed cause" if list_confirmed(self._ranking) else "If this is confirmed"
-            title = f"{'If this recurs' if top_cause.get('resolved') else condition}: {top_cause['name']}"
+            title = f"{'If this recurs' if top_cause.resolved else condition}: {top_cause.name}"
         return Table(title if actions else "No action to recommend", frames.tabulate_actions(actions))
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
@@ -399,8 +392,8 @@ class Incident(AnalysedIncident):
             return finish_plot(self._build_replay_panel().lanes(ax), ax)
         findings = numbered(self._summary)
         finding_numbers = numbers(self._summary)
-        top_cause = self._ranking["causes"][0] if self._ranking["causes"] else {}
-        top_cause_findings = [finding_numbers[index] for index in top_cause.get("findings", ())]
+        top_cause = self._summary.first_cause
+        top_cause_findings = [finding_numbers[index] for index in top_cause.findings] if top_cause else []
         # Plot the episode with a 300 s margin, clipped to since= and until=.
         since, until = get_requested_period(self._stored_incident)
         start, end = period(self._summary, 300.0)
@@ -497,13 +490,13 @@ class Incident(AnalysedIncident):
             return write_output_file(file, render_incident_page(panel, "What happened?", caption))
 
     def _get_evidence(self, rank: int) -> CauseEvidence:
-        causes = frames.sort_causes(self._ranking)
+        causes = frames.sort_causes(self._summary)
         if rank not in range(1, len(causes) + 1):
             raise InputError.single("cause", f"expected a rank from 1 to {len(causes)}, got {rank!r}")
         cause = causes[rank - 1]
-        indexes = () if cause.get("evidence_chosen") else cause.get("findings", ())
+        indexes = () if cause.evidence_chosen else cause.findings
         return CauseEvidence(
-            [content.citation(line) for line in (cause.get("quote"), *cause["for"]) if line],
+            [line.location for line in cause.lines],
             [self._stored_incident.findings[index] for index in indexes],
         )
 
@@ -512,7 +505,7 @@ class Incident(AnalysedIncident):
         from meshlab.incident.report.episode.replay import CauseSimulation
         from meshlab.views.panels.incident import IncidentPanel
 
-        if self.topology is None or not (self.recorded or selected(self._summary).get("from")):
+        if self.topology is None or not (self.recorded or self._summary.selected.start):
             reason = NO_DESIGN if self.topology is None else "the logs have no dated episode"
             raise MeshlabError(f"cannot replay this incident: {reason}")
         simulation, note = self._simulation, self._simulation.check.describe()
@@ -544,7 +537,7 @@ class Incident(AnalysedIncident):
 
     def leading_causes(self) -> pd.DataFrame:
         """Return the displayed rows of `causes`: at most five."""
-        return self.causes().head(min(5, len(self._ranking["causes"])))
+        return self.causes().head(min(5, len(self._ranking.causes)))
 
     def _display_frame(self) -> pd.DataFrame:
         return self.leading_causes()[["cause", "role", "confidence", "evidence"]]

@@ -26,6 +26,7 @@ from meshlab.incident.store.events import MAX_RAW_BYTES, iter_events_at, require
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.incident.store.store import ENTRIES_FILE, RESOLUTIONS_FILE, EntryResolution, read_columns
 from meshlab.incident.store.templates import mask_message
+from meshlab.incident.summary.records import Summary
 from meshlab.model.topology import UnknownComponent
 
 LEVELS = ("debug", "info", "notice", "warning", "error", "critical")
@@ -54,7 +55,7 @@ class CauseEvidence(NamedTuple):
 class LogTable:
     """An index of all records. Text is read from the masked copies, for the selected rows only."""
 
-    def __init__(self, folder: Path, summary: Mapping[str, Any]) -> None:
+    def __init__(self, folder: Path, summary: Summary) -> None:
         require_unchanged_sources(folder)
         self._folder = folder
         index = _read_index(folder)
@@ -194,14 +195,14 @@ def _infer_origin(file: str, parsed_rows: pd.DataFrame) -> dict[str, str]:
     return {"file": file, "component": component, "program": infer_program(file)}
 
 
-def _read_unparsed_lines(folder: Path, summary: Mapping[str, Any]) -> Iterator[tuple[str, int, str]]:
+def _read_unparsed_lines(folder: Path, summary: Summary) -> Iterator[tuple[str, int, str]]:
     """Yield the file, number and text of every line that no parser recognised."""
-    for file in summary["files"]:
-        name = file["path"]
-        count = file["not_understood"]
+    for file in summary.files:
+        name = file.path
+        count = file.not_understood
         if not count:
             continue
-        numbers = set(summary["not_understood"].get(name, ()))
+        numbers = set(summary.not_understood.get(name, ()))
         with (folder / SOURCES / name).open("rb") as stream:
             if len(numbers) < count:  # The store lists only the first few.
                 parser = FileParser(list_parsers(), max_listed=count)

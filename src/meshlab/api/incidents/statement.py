@@ -18,9 +18,10 @@ from meshlab.api.incidents.inputs import PathArgument
 from meshlab.api.incidents.outputs import check_output_file, write_output_file
 from meshlab.incident.edits.model import EpisodeEdits
 from meshlab.incident.edits.statement import dump_statement
-from meshlab.incident.episodes.scope import Summary, seconds
+from meshlab.incident.episodes.scope import seconds
 from meshlab.incident.rank.stated import locate_pods, state_fault
 from meshlab.incident.report.from_logs.replicas import list_outages
+from meshlab.incident.summary.records import Summary
 from meshlab.model import MeshlabError, Topology
 from meshlab.model.chains.states import ReplicaState
 from meshlab.simulate.scenario.scenario import Fault
@@ -95,12 +96,12 @@ def propose_uplink_faults(
     """Yield a failure of a site's uplinks for each time in a period that meshlab's alert reports it cut off."""
     sites = {getattr(component, "site", "") for component in topology if component.kind == "uplink"}
     period_start, period_end = period
-    for finding in summary["findings"]:
-        alert = finding.get("details", {}).get("monitoring")
-        if alert == "MeshlabSiteCutOff" and finding["component"] in sites:
-            start, end = seconds(finding["began"]), seconds(finding["ended"]) or math.inf
+    for finding in summary.findings:
+        alert = finding.details.get("monitoring")
+        if alert == "MeshlabSiteCutOff" and finding.component in sites:
+            start, end = seconds(finding.began), seconds(finding.ended) or math.inf
             if start <= period_end and period_start <= end:
-                yield state_fault(Fault.fail(f"{finding['component']}-uplink", 0.0, end - start), start)
+                yield state_fault(Fault.fail(f"{finding.component}-uplink", 0.0, end - start), start)
 
 
 def propose_replica_faults(summary: Summary, topology: Topology) -> Iterator[dict[str, Any]]:

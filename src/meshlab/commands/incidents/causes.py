@@ -32,7 +32,7 @@ from meshlab.commands.output import (
 if TYPE_CHECKING:
     from meshlab.incident.record import Incident
     from meshlab.incident.report.counterfactuals import Counterfactual
-    from meshlab.incident.report.from_logs.summary import Summary
+    from meshlab.incident.summary.records import Summary
 
 
 def explain(

@@ -31,7 +31,7 @@ from meshlab.commands.strict import Problems, Strict
 from meshlab.model import InputError
 
 if TYPE_CHECKING:
-    from meshlab.incident.report.from_logs.summary import Summary
+    from meshlab.incident.summary.records import Summary
 
 Folder = Annotated[Path, typer.Argument(metavar="FOLDER", help="incident directory")]
 _PATHS_ARGUMENT = typer.Argument(
@@ -184,10 +184,10 @@ def triage(
 
 def _find_problems(summary: Summary) -> Problems:
     """Judge the state at the end of the evidence, whichever episode is shown."""
-    if summary["ongoing"]:
+    if summary.ongoing:
         return Problems(failed=["a fault is ongoing"])
-    unchecked = [file["path"] for file in summary["unread"]]
-    if summary["ongoing"] is None:
+    unchecked = [file.path for file in summary.unread]
+    if summary.ongoing is None:
         unchecked.insert(0, "whether a fault is ongoing")
     return Problems(unchecked=unchecked)
 
@@ -207,7 +207,7 @@ def select_episode(summary: Summary, time: float | None, number: int | None = No
     from meshlab.incident.report.from_logs.summary import period
 
     if number:
-        if number > (total := len(summary["episodes"])):
+        if number > (total := len(summary.episodes)):
             raise InputError.single("--episode", f"there is no episode {number}", f"these logs have {total}")
         return select(summary, index=number - 1)
     if time is None:
@@ -288,7 +288,7 @@ def ingest(
     is_added = is_incident_folder(output)
     with _show_file_progress() as progress:
         result = analyse_files(paths, output, at=time, progress=progress, overwrite=overwrite, **options)
-    summary = apply_stated_impact(result.incident, select_episode(result.to_dict(), time))
+    summary = apply_stated_impact(result.incident, select_episode(result.summary, time))
     outcome = "added to the incident in" if is_added else "the incident is in"
     print_diagnosis(
         summary, as_json, verbose, [f"{outcome} {output}: meshlab incident {output} --report report.html"]

@@ -7,8 +7,8 @@ coincidence in time and place, so it does not affect the ranking.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from meshlab.base.parsing.coercion import dig
 from meshlab.importers.snapshot import Record, Snapshot
@@ -30,6 +30,8 @@ from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.graph.focus import Focus
 from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses
 from meshlab.incident.store.events import format_rfc3339
+from meshlab.incident.summary.causes import Cause, Change
+from meshlab.incident.summary.records import Summary
 
 OWN_WINDOW_S, DEPENDENCY_WINDOW_S = 1800.0, 600.0
 """How long before the onset a change counts. These are estimates."""
@@ -48,18 +50,17 @@ _FIELDS_BY_FAULT = {
 }
 """The fields that can cause a fault although the pods were Ready at first."""
 MAX_OBJECTS = 20
-Json = dict[str, Any]
 
 
 def add_changes(
-    diagnosis: Json,
+    diagnosis: Summary,
     objects: ObjectIndex,
     evidence: Evidence,
     sources: Sequence[EvidenceFile],
     baseline: Snapshot | None,
     focus: Focus | None = None,
-) -> Json:
-    """Return the diagnosis with its ``history`` and ``history_notes``, and a ``trigger`` in each cause."""
+) -> Summary:
+    """Return the diagnosis with its history, and with the trigger of each cause."""
     snapshot = objects.snapshot
     changes = list_history(snapshot, objects.capture.at)
     changes += [*iter_machine_changes(evidence, changes), *iter_extra_arguments(sources, evidence)]
@@ -74,44 +75,39 @@ def add_changes(
             notes += comparison.notes
     changes.sort(key=lambda change: (-(change.at or 0.0), change.is_repair, change.key, change.text))
     selector = _TriggerSelector(objects, changes, baseline)
-    alerted_at = unix_time(dig(diagnosis, "alert", "at"))
-    episodes = [
-        {
-            **episode,
-            "causes": [
-                {**cause, "trigger": selector.select(cause, alerted_at)} for cause in episode["causes"]
-            ],
-        }
-        for episode in diagnosis["episodes"]
-    ]
-    history = list(map(_serialize, changes))
+    alerted_at = unix_time(diagnosis.alert["at"]) if diagnosis.alert else None
+    episodes = []
+    for episode in diagnosis.episodes:
+        causes = (replace(cause, trigger=selector.select(cause, alerted_at)) for cause in episode.causes)
+        episodes.append(replace(episode, causes=tuple(causes)))
+    history = list(map(_describe, changes))
     if focus is not None:
         labels = {format_object(record.key) for record in (*focus.records, *focus.servers)}
         labels |= {f"Node {name}" for name in focus.nodes}
-        triggers = [cause["trigger"] for episode in episodes for cause in episode["causes"]]
-        history = [change for change in history if change["object"] in labels or change in triggers]
-    return {
-        **diagnosis,
-        "episodes": episodes,
-        "history": history,
-        "history_notes": notes,
-        "has_baseline": baseline is not None,
-    }
+        triggers = [cause.trigger for episode in episodes for cause in episode.causes]
+        history = [change for change in history if change.object in labels or change in triggers]
+    return replace(
+        diagnosis,
+        episodes=tuple(episodes),
+        history=tuple(history),
+        history_notes=tuple(notes),
+        has_baseline=baseline is not None,
+    )
 
 
-def _serialize(change: ObjectChange) -> Json:
+def _describe(change: ObjectChange) -> Change:
     label = format_object(change.key)
     is_sentence = change.action == "upgrade" and not change.differences  # A logged one names its program.
-    return {
-        "at": None if change.at is None else format_rfc3339(change.at),
-        "action": change.action,
-        "object": label,
-        "text": change.text if is_sentence else f"{label} {change.text}",
-        "differences": [difference._asdict() for difference in change.differences],
-        "undo": change.undo,
-        "undo_note": change.undo_note,
-        "proof": [change.source] if change.source else [],
-    }
+    return Change(
+        at=None if change.at is None else format_rfc3339(change.at),
+        action=change.action,
+        object=label,
+        text=change.text if is_sentence else f"{label} {change.text}",
+        differences=tuple(difference._asdict() for difference in change.differences),
+        undo=change.undo,
+        undo_note=change.undo_note,
+        proof=(change.source,) if change.source else (),
+    )
 
 
 class _TriggerSelector:
@@ -129,24 +125,20 @@ class _TriggerSelector:
         self._keys = {format_object(item.key): item.key for item in (*objects.snapshot, *(baseline or ()))}
         self._keys |= {format_object(change.key): change.key for change in changes}
 
-    def select(self, cause: Mapping[str, Any], alerted_at: float | None) -> Json | None:
+    def select(self, cause: Cause, alerted_at: float | None) -> Change | None:
         """Return the latest change to the cause's own objects, or else to their dependencies."""
-        own = {self._keys[label] for label in cause.get("objects", ())[:MAX_OBJECTS] if label in self._keys}
-        needed = {("Node", "", name) for name in cause["components"]}
+        own = {self._keys[label] for label in cause.objects[:MAX_OBJECTS] if label in self._keys}
+        needed = {("Node", "", name) for name in cause.components}
         records = list(filter(None, (self._objects.find(*key) for key in own)))
         for record in records:
             own.update(self._iter_owners(record))
             needed.update(self._iter_dependencies(record))
         if all(record.kind == "PersistentVolumeClaim" for record in records):
             # An unbound claim or an absent Service does no harm until a change makes a pod use it.
-            users = (
-                self._keys[label]
-                for label in cause.get("consequences", ())[:MAX_OBJECTS]
-                if label in self._keys
-            )
+            users = (self._keys[label] for label in cause.consequences[:MAX_OBJECTS] if label in self._keys)
             for user in filter(None, (self._objects.find(*key) for key in users)):
                 needed.update(self._iter_owners(user))
-        onset = unix_time(cause["at"]) or self._objects.capture.at
+        onset = unix_time(cause.at) or self._objects.capture.at
         if (
             alerted_at is not None and onset > self._objects.capture.at - 1
         ):  # The cause has no time of its own.
@@ -163,11 +155,11 @@ class _TriggerSelector:
                 and change.action != "cordon"
                 and self._precedes(change, onset, OWN_WINDOW_S)
             ):
-                return _serialize(change)
+                return _describe(change)
         for change in suspects:
             is_related = is_unscheduled if change.action == "cordon" else change.key in needed
             if is_related and not change.is_repair and self._precedes(change, onset, DEPENDENCY_WINDOW_S):
-                return _serialize(change)
+                return _describe(change)
         return None
 
     def _follows_edit(self, restart: ObjectChange) -> bool:
@@ -177,9 +169,7 @@ class _TriggerSelector:
             edit.key in keys and self._precedes(edit, restart.at or 0.0, QUIET_S) for edit in self._changes
         )
 
-    def _iter_suspects(
-        self, cause: Mapping[str, Any], keys: set[Key], onset: float
-    ) -> Iterator[ObjectChange]:
+    def _iter_suspects(self, cause: Cause, keys: set[Key], onset: float) -> Iterator[ObjectChange]:
         """Yield the changes of some objects that were neither replaced nor cleared before the onset, and cordons."""
         replaced = set()
         for change in self._changes:
@@ -192,7 +182,7 @@ class _TriggerSelector:
             if not self._was_quiet_after(change, cause, onset) or _is_implicated(change, cause):
                 yield change
 
-    def _was_quiet_after(self, change: ObjectChange, cause: Mapping[str, Any], onset: float) -> bool:
+    def _was_quiet_after(self, change: ObjectChange, cause: Cause, onset: float) -> bool:
         if change.key[0] == CONFIG_MAP and change.at is not None:
             return onset - change.at > RELOAD_S and not any(
                 change.key in _list_config_maps(pod) and get_creation(pod) >= onset - QUIET_S
@@ -205,7 +195,7 @@ class _TriggerSelector:
             return True
         quiet_s = self._outcomes.measure_quiet_period(revision, change.at, onset)
         # The clients of a Ready server take longer to notice that a restart has loaded a bad configuration.
-        is_immediate = change.is_repair or not cause.get("object", "").startswith("Service ")
+        is_immediate = change.is_repair or not (cause.object or "").startswith("Service ")
         return quiet_s >= (
             KNOWN_TEMPLATE_QUIET_S if is_immediate and _has_known_template(change) else QUIET_S
         )
@@ -248,12 +238,12 @@ def _has_known_template(change: ObjectChange) -> bool:
     return change.is_repair or [difference.field for difference in change.differences] == [RESTARTED_AT]
 
 
-def _is_implicated(change: ObjectChange, cause: Mapping[str, Any]) -> bool:
+def _is_implicated(change: ObjectChange, cause: Cause) -> bool:
     """Return whether a changed field can cause the fault, or the error names a changed variable or a new value."""
     if _has_known_template(change):
         return False
-    pattern = _FIELDS_BY_FAULT.get(cause["fault"])
-    quoted = _split_words(" ".join(line["text"] for line in cause["for"]))
+    pattern = _FIELDS_BY_FAULT.get(cause.fault)
+    quoted = _split_words(" ".join(line.text for line in cause.supporting))
     for field, before, after in change.differences:
         words = (_split_words(after) - _split_words(before)) | set(re.findall(r"\.env\[(\w+)\]", field))
         if (pattern and re.search(pattern, field)) or not quoted.isdisjoint(words):

@@ -92,6 +92,15 @@ class IncidentFinding:
     definition: FaultDefinition | None = field(default=None, compare=False, repr=False)
     shifts: tuple[Shift, ...] = field(default=(), compare=False, repr=False)
 
+    @property
+    def began(self) -> str | None:
+        """The best estimate of its start, in RFC 3339."""
+        return _format_midpoint(self.start)
+
+    @property
+    def ended(self) -> str | None:
+        return _format_midpoint(self.end) if self.end else None
+
     def to_dict(self) -> dict[str, Any]:
         """Serialize the finding for JSON.
 
@@ -114,8 +123,8 @@ class IncidentFinding:
             "text": self.text,
             "from": format_rfc3339(self.start[0]),
             "to": format_rfc3339(self.end[1]) if self.end else None,
-            "began": _format_midpoint(self.start),
-            "ended": _format_midpoint(self.end) if self.end else None,
+            "began": self.began,
+            "ended": self.ended,
             "state": self.state.value if self.state else None,
             "proof": list(self.proof),
             "fault": self.fault,

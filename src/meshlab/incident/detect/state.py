@@ -119,20 +119,12 @@ def read_logged_periods(folder: Path) -> dict[str, list[str | None]]:
     return {name: periods[name] for name in sorted(periods) if name}
 
 
-def find_machines_without_logs(summary: Mapping[str, Any], machines: Iterable[str]) -> list[str]:
-    """Return the machines and etcd members that no dated line mentions.
-
-    Parameters
-    ----------
-    summary
-        The incident summary, with the keys ``findings``, ``members`` and ``heard`` (logged periods by component).
-    machines
-        The machines in the spec; empty if there is no spec.
-    """
-    mentioned = {*summary["heard"]}
-    mentioned |= {finding["component"] for finding in summary["findings"] if finding["began"]}
+def find_machines_without_logs(
+    machines: Iterable[str], members: Iterable[Mapping[str, Any]], mentioned: set[str]
+) -> list[str]:
+    """Return the machines and the etcd members of `summarize_members` that no dated line has `mentioned`."""
     expected = [*machines]
-    for group in summary["members"]:
+    for group in members:
         if group["group"] == "etcd":
             expected += [*group["voters"], *group["learners"]]
     return [name for name in dict.fromkeys(expected) if name not in mentioned]

@@ -22,14 +22,14 @@ from meshlab.incident.edits.model import (
     EpisodeEdits,
     KnownCause,
     StatedCause,
-    TimelineEvent,
     clean_text,
     parse_known_cause,
 )
 from meshlab.incident.edits.statement import parse_actions
 from meshlab.incident.record import Incident
-from meshlab.incident.report.from_logs.content import citation
-from meshlab.incident.report.from_logs.summary import Summary
+from meshlab.incident.summary.causes import Cause
+from meshlab.incident.summary.records import Summary
+from meshlab.incident.summary.written import TimelineEvent
 from meshlab.model import InputError
 
 FALSE_ALARM = "a false alarm"
@@ -41,12 +41,12 @@ class EpisodeEditor:
     """Changes the edits of the selected episode. Each change returns all the incident's edits.
 
     `causes` is the ranking as the operator sees it, with the current `edits` applied. Its rows for "unknown
-    cause" and "no fault" have no ``chain``.
+    cause" and "no fault" have no `Cause.chain`.
     """
 
     incident: Incident
     summary: Summary
-    causes: Sequence[Mapping[str, Any]]
+    causes: Sequence[Cause]
     edits: Edits
 
     def state_cause(
@@ -86,10 +86,10 @@ class EpisodeEditor:
         ranks = [
             rank
             for rank, cause in enumerate(self.causes, 1)
-            if "chain" in cause and cited & set(map(citation, cause["for"]))
+            if cause.chain and any(line.location in cited for line in cause.supporting)
         ]
         for first in () if self.current.rejected else self.causes[:1]:
-            if "chain" in first and (not lines or any(line["file"] in files for line in first["for"])):
+            if first.chain and (not lines or any(line.file in files for line in first.supporting)):
                 ranks.append(1)
         stated = self._find_ranked(ranks[0], "fault") if ranks else StatedCause()
         return (
@@ -183,7 +183,7 @@ class EpisodeEditor:
         return self._replace_current(replace(current, removed_events=(*current.removed_events, event)))
 
     def _require_episode(self, argument: str) -> None:
-        if not self.incident.samples and self.summary["episode"] is None:
+        if not self.incident.samples and self.summary.episode is None:
             hint = "state the period, or write the cause first"
             raise InputError.single(argument, "no episode was found in these logs", hint)
 
@@ -212,33 +212,31 @@ class EpisodeEditor:
         return self._find_ranked(reference, argument)
 
     def _find_ranked(self, rank: int, argument: str) -> StatedCause:
-        count = sum("chain" in cause for cause in self.causes)
+        count = sum(bool(cause.chain) for cause in self.causes)
         if not 1 <= rank <= len(self.causes):
             hint = f"the ranks are 1 to {count}" if count else "write the cause instead"
             raise InputError.single(argument, f"there is no ranked cause {rank}", hint)
-        if "chain" not in self.causes[rank - 1]:
-            message = f"{rank} is {self.causes[rank - 1]['name']!r}, which is not a cause"
+        if not self.causes[rank - 1].chain:
+            message = f"{rank} is {self.causes[rank - 1].name!r}, which is not a cause"
             raise InputError.single(argument, message, f"write the cause, or {NO_FAULT!r} for a false alarm")
         confirmed = self.current.confirmed
         return confirmed[rank - 1] if rank <= len(confirmed) else self._describe_ranked(self.causes[rank - 1])
 
-    def _describe_ranked(self, cause: Mapping[str, Any]) -> StatedCause:
+    def _describe_ranked(self, cause: Cause) -> StatedCause:
         assert self.incident.folder is not None
-        locations = [citation(line) for line in (cause.get("quote"), *cause["for"]) if line]
+        locations = [line.location for line in cause.lines]
         evidence = read_cited_lines(self.incident.folder, locations)
-        return StatedCause(
-            cause["name"], cause.get("fault", cause["kind"]), tuple(cause["components"]), "", evidence
-        )
+        return StatedCause(cause.name, cause.fault, cause.components, "", evidence)
 
     def _check_components(self, names: Iterable[str], argument: str) -> None:
         incident = self.incident
         known = {component.name for component in incident.topology} | {row.component for row in incident.rows}
         # A finding about a pair of machines has the component "a--b".
         known |= {name for finding in incident.findings for name in finding.component.split("--")}
-        known |= {check["name"] for check in self.summary["capture"]["checks"]}
+        known |= {check.name for check in self.summary.capture.checks}
         known |= {
-            *self.summary["components"],
-            *(name for cause in self.causes for name in cause["components"]),
+            *self.summary.components,
+            *(name for cause in self.causes for name in cause.components),
         }
         for name in (name for name in names if name not in known):
             suggestions = suggest_names(name, known)
@@ -252,7 +250,8 @@ class EpisodeEditor:
     @cached_property
     def current(self) -> EpisodeEdits:
         """The edits of the selected episode, which are empty if it has none yet."""
-        saved = assign_episodes(remove_edits(self.summary), self.edits).get(self.summary["episode"])
+        assigned = assign_episodes(remove_edits(self.summary), self.edits)
+        saved = None if self.summary.episode is None else assigned.get(self.summary.episode)
         return saved or create_episode_edits(self.summary)
 
     def _replace_current(self, changed: EpisodeEdits) -> Edits:
@@ -266,4 +265,4 @@ def _is_fault_reference(text: str) -> bool:
 
 
 def _is_same(first: StatedCause, second: StatedCause) -> bool:
-    return second.matches({"name": first.name, "kind": first.fault, "components": first.components})
+    return second.matches(Cause(first.name, first.fault, fault=first.fault, components=first.components))

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
 from hashlib import sha256
-from typing import Any
 
 from meshlab.incident.edits.model import Edits, EpisodeEdits
-from meshlab.incident.report.from_logs.summary import Summary, seconds, selected
+from meshlab.incident.report.from_logs.summary import seconds
+from meshlab.incident.summary.records import EpisodeSummary, Summary
 
 CLOCK_TOLERANCE_S = 60.0
 """More evidence can change the clock corrections, and with them the times of an episode."""
@@ -16,11 +15,9 @@ CLOCK_TOLERANCE_S = 60.0
 
 def create_episode_edits(summary: Summary) -> EpisodeEdits:
     """Return empty edits for the selected episode, or for all the evidence if there is no episode."""
-    episode = selected(summary)
-    scope = episode or summary
-    return EpisodeEdits(
-        scope["from"], scope["to"], tuple(episode.get("components", ())), digest_evidence(summary)
-    )
+    episode = summary.selected
+    scope = summary if summary.episode is None else episode
+    return EpisodeEdits(scope.start, scope.end, episode.components, digest_evidence(summary))
 
 
 def assign_episodes(summary: Summary, edits: Edits) -> dict[int, EpisodeEdits]:
@@ -30,18 +27,18 @@ def assign_episodes(summary: Summary, edits: Edits) -> dict[int, EpisodeEdits]:
     such as an earlier incident that was stored in the same folder, are left out.
     """
     assigned: dict[int, EpisodeEdits] = {}
-    next_index = len(summary["episodes"])
+    next_index = len(summary.episodes)
     for edit in edits:
         is_same_incident = _is_same_incident(summary, edit)
         if edit.is_stated:
-            severities = {n: episode["severity"] for n, episode in list_overlapping(summary, edit).items()}
+            severities = {n: episode.severity for n, episode in list_overlapping(summary, edit).items()}
             index = max(severities, key=severities.__getitem__, default=None)
         else:
             index = _find_episode(summary, edit, is_same_incident)
-        is_written = is_same_incident and edit.confirmed and not summary.get("cut")
-        if index is None and is_same_incident and "watched" in summary and not edit.is_stated:
+        is_written = is_same_incident and edit.confirmed and not summary.cut
+        if index is None and is_same_incident and summary.watched and not edit.is_stated:
             # A recording is one incident, even if its probes found nothing. Until 0.7.0, it had no episodes to edit.
-            severities = {n: episode["severity"] for n, episode in enumerate(summary["episodes"])}
+            severities = {n: episode.severity for n, episode in enumerate(summary.episodes)}
             index = max(severities, key=severities.__getitem__, default=None)
             is_written = True
         if index is None and (edit.is_stated or is_written):
@@ -52,15 +49,15 @@ def assign_episodes(summary: Summary, edits: Edits) -> dict[int, EpisodeEdits]:
     return assigned
 
 
-def list_overlapping(summary: Summary, edit: EpisodeEdits) -> dict[int, Summary]:
+def list_overlapping(summary: Summary, edit: EpisodeEdits) -> dict[int, EpisodeSummary]:
     """Return the episodes in the period of an edit, by index."""
-    return {index: episode for index, episode in enumerate(summary["episodes"]) if _overlaps(episode, edit)}
+    return {index: episode for index, episode in enumerate(summary.episodes) if _overlaps(episode, edit)}
 
 
 def digest_evidence(summary: Summary) -> str:
     """Return what ties an edit to the evidence that it was made on."""
-    files = sorted((file["path"], file["lines"]) for file in summary["files"])
-    return sha256(json.dumps([files, summary["from"], summary["to"]]).encode()).hexdigest()[:16]
+    files = sorted((file.path, file.lines) for file in summary.files)
+    return sha256(json.dumps([files, summary.start, summary.end]).encode()).hexdigest()[:16]
 
 
 def _is_same_incident(summary: Summary, edit: EpisodeEdits) -> bool:
@@ -73,20 +70,20 @@ def _is_same_incident(summary: Summary, edit: EpisodeEdits) -> bool:
 
 def _find_episode(summary: Summary, edit: EpisodeEdits, is_same_incident: bool) -> int | None:
     distances = {}
-    for index, episode in enumerate(summary["episodes"]):
-        shares_component = not set(edit.components).isdisjoint(episode["components"])
+    for index, episode in enumerate(summary.episodes):
+        shares_component = not set(edit.components).isdisjoint(episode.components)
         if _overlaps(episode, edit) and (is_same_incident or (shares_component and edit.start)):
-            shift_s = abs(seconds(episode["from"]) - seconds(edit.start))
-            shift_s += abs(seconds(episode["to"]) - seconds(edit.end))
-            changed_components = set(edit.components).symmetric_difference(episode["components"])
+            shift_s = abs(seconds(episode.start) - seconds(edit.start))
+            shift_s += abs(seconds(episode.end) - seconds(edit.end))
+            changed_components = set(edit.components).symmetric_difference(episode.components)
             distances[index] = (not shares_component, shift_s, len(changed_components))
     return min(distances, key=distances.__getitem__, default=None)
 
 
-def _overlaps(period: Mapping[str, Any], edit: EpisodeEdits) -> bool:
-    """Return whether the ``from`` and ``to`` of a mapping overlap an edit. Two undated periods overlap."""
-    if not (period["from"] and edit.start):
-        return not (period["from"] or edit.start)
-    start = max(seconds(period["from"]), seconds(edit.start))
-    end = min(seconds(period["to"] or period["from"]), seconds(edit.end or edit.start))
+def _overlaps(period: Summary | EpisodeSummary, edit: EpisodeEdits) -> bool:
+    """Return whether the evidence or an episode overlaps an edit. Two undated periods overlap."""
+    if not (period.start and edit.start):
+        return not (period.start or edit.start)
+    start = max(seconds(period.start), seconds(edit.start))
+    end = min(seconds(period.end or period.start), seconds(edit.end or edit.start))
     return start <= end + CLOCK_TOLERANCE_S

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
-from datetime import datetime
 from typing import Any
 
 from meshlab.base.masking.text import mask_text
@@ -12,6 +11,8 @@ from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.base.messages.suggestions import suggest_names
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.impact.selectors import StatedSeries
+from meshlab.incident.summary.causes import Cause
+from meshlab.incident.summary.written import ReportDetails, TimelineEvent, WriteUp, check_timestamps
 from meshlab.model import InputError
 
 MAX_TEXT_LENGTH, MAX_PARAGRAPH_LENGTH = 500, 2_000
@@ -59,12 +60,6 @@ def clean_text(text: str, argument: str, max_length: int = MAX_TEXT_LENGTH) -> s
     return line
 
 
-def _check_timestamps(*timestamps: str | None) -> None:
-    """Raise `ValueError` for a time that is not in RFC 3339, which only a hand-edited file can contain."""
-    for timestamp in filter(None, timestamps):
-        datetime.fromisoformat(timestamp)
-
-
 @dataclass(frozen=True)
 class CitedLine:
     """A line of evidence with its masked text, by which it is found again if the logs are replaced.
@@ -80,7 +75,7 @@ class CitedLine:
     message: str = ""
 
     def __post_init__(self) -> None:
-        _check_timestamps(self.at)
+        check_timestamps(self.at)
 
     @property
     def location(self) -> str:
@@ -115,70 +110,13 @@ class StatedCause:
     def title(self) -> str:
         return self.text or self.name
 
-    def matches(self, cause: Mapping[str, Any]) -> bool:
+    def matches(self, cause: Cause) -> bool:
         """Return whether a ranked cause is this one, even if a later release words it differently."""
-        if cause["name"] == self.name:
+        if cause.name == self.name:
             return True
-        if self.fault == UNCLASSIFIED or self.fault != cause.get("fault", cause["kind"]):
+        if self.fault == UNCLASSIFIED or self.fault != cause.fault:
             return False
-        return set(self.components) <= set(cause["components"])
-
-
-@dataclass(frozen=True)
-class ReportDetails:
-    """The parts of a post-mortem that only the team knows. `impact` is the effect on customers."""
-
-    title: str = ""
-    owner: str = ""
-    trigger: str = ""
-    resolution: str = ""
-    impact: str = ""
-
-
-@dataclass(frozen=True)
-class TimelineEvent:
-    """An entry that the operator added to the timeline or removed from it. `at` is in RFC 3339."""
-
-    at: str
-    text: str
-
-    def __post_init__(self) -> None:
-        _check_timestamps(self.at)
-
-
-@dataclass(frozen=True)
-class ChosenEvent:
-    """Selects an entry for the short timeline by its time (RFC 3339), by words from its text, or by both."""
-
-    at: str | None = None
-    text: str = ""
-
-    def __post_init__(self) -> None:
-        _check_timestamps(self.at)
-
-
-@dataclass(frozen=True)
-class WriteUp:
-    """The author's choices for the two pages of the report.
-
-    Attributes
-    ----------
-    owners
-        The owner of an action, by its text.
-    timeline
-        The entries of the short timeline. Without any, meshlab chooses them.
-    detected, responded
-        When the team learned of the incident and when someone began to work on it, in RFC 3339.
-    """
-
-    lessons: tuple[str, ...] = ()
-    owners: Mapping[str, str] = field(default_factory=dict, hash=False)
-    timeline: tuple[ChosenEvent, ...] = ()
-    detected: str | None = None
-    responded: str | None = None
-
-    def __post_init__(self) -> None:
-        _check_timestamps(self.detected, self.responded)
+        return set(self.components) <= set(cause.components)
 
 
 @dataclass(frozen=True)
@@ -232,7 +170,7 @@ class EpisodeEdits:
     write_up: WriteUp = field(default_factory=WriteUp)
 
     def __post_init__(self) -> None:
-        _check_timestamps(self.start, self.end)
+        check_timestamps(self.start, self.end)
 
     def describe(self) -> str:
         """Return the edits in one line."""

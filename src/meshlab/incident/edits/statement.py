@@ -21,18 +21,10 @@ from meshlab.incident.clocks.file_zones import TABLES
 from meshlab.incident.clocks.zones import get_tzinfo, parse_zone
 from meshlab.incident.collect.files.store import STATEMENT_FILE
 from meshlab.incident.edits.citations import mask_conversation
-from meshlab.incident.edits.model import (
-    MAX_PARAGRAPH_LENGTH,
-    ChosenEvent,
-    EpisodeEdits,
-    ReportDetails,
-    StatedCause,
-    TimelineEvent,
-    WriteUp,
-    clean_text,
-)
+from meshlab.incident.edits.model import MAX_PARAGRAPH_LENGTH, EpisodeEdits, StatedCause, clean_text
 from meshlab.incident.episodes.scope import SHARED_CAUSE
 from meshlab.incident.impact.selectors import parse_stated_series
+from meshlab.incident.summary.written import ChosenEvent, ReportDetails, TimelineEvent, WriteUp
 from meshlab.model import InputError
 from meshlab.model.components import Component
 

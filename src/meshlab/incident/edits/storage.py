@@ -34,8 +34,9 @@ from meshlab.incident.edits.statement import (
     merge_statement,
     read_statement,
 )
-from meshlab.incident.episodes.scope import Summary
 from meshlab.incident.store.folder import EDITS_FILE as EDITS_FILE
+from meshlab.incident.summary.records import Summary
+from meshlab.incident.summary.serialization import from_json
 from meshlab.model import InputError
 
 _LOG = logging.getLogger(__name__)
@@ -191,8 +192,8 @@ def carry_edits(stage: Stage, earlier_summaries: Sequence[Path], summary: Summar
         episodes = _mask_texts(document["episodes"])
         # If all the earlier evidence was deleted, the new one can be of another incident.
         has_evidence = any(file.is_file() for file in path.with_name(SOURCES).rglob("*"))
-        with suppress(InputError, KeyError, TypeError):  # There is no earlier analysis.
-            earlier_digest = digest_evidence(read_json(path))
+        with suppress(InputError, KeyError, TypeError, ValueError):  # There is no earlier analysis.
+            earlier_digest = digest_evidence(from_json(Summary, read_json(path)))
             for edit in episodes:
                 if has_evidence and edit.get("evidence_digest") == earlier_digest:
                     edit["evidence_digest"] = digest_evidence(summary)

@@ -1,36 +1,36 @@
-"""Select one episode of a diagnosis. Works on the JSON document, so stored incidents need not be parsed again."""
+"""Select one episode of a diagnosis. A stored incident need not be parsed again for that."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime
-from typing import Any
 
 from meshlab.base.units import humanize_duration
 from meshlab.incident.episodes.baseline import GAP_S
 from meshlab.incident.episodes.signals import MIN_RECURRENCES, RETRY_S
 from meshlab.incident.episodes.signs import describe_without_episode, find_failure_sign
-from meshlab.incident.graph.alerts import FORECAST_COMMANDS
+from meshlab.incident.graph.alerts import FORECAST_COMMANDS, Alert
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
+from meshlab.incident.summary.evidence import CapturedState
+from meshlab.incident.summary.records import EpisodeSummary, Summary, UnclassifiedError
 from meshlab.model import InputError
 
-RANKING_KEYS = ("causes", "none_of_these", "nothing_failed", "decide_by", "advice", "quiet")
 UNKNOWN_CAUSE = "cause unknown"
 """The title of an episode that has only unclassified errors and shifted series."""
 MAX_ERRORS = 20
 MAX_BLIP_S = 60.0
 """A resolved episode shorter than this ranks below a recurring fault."""
-Document = Mapping[str, Any]
 
 
 def select(
-    diagnosis: Document,
+    diagnosis: Summary,
     *,
     at: float | None = None,
     within: tuple[float, float] = UNBOUNDED_WINDOW,
     index: int | None = None,
-) -> dict[str, Any]:
+) -> Summary:
     """Return a copy of a diagnosis whose ranking, errors and headline describe one episode.
 
     By default this is the one that fails at capture, else the most severe one. A recurring fault outranks a blip.
@@ -42,57 +42,51 @@ def select(
     within
         Consider only episodes that overlap this period (Unix seconds).
     index
-        Select by position in ``diagnosis["episodes"]``.
+        Select by position in ``diagnosis.episodes``.
 
     Raises
     ------
     InputError
         There is no episode at `index`, or none in the period.
     """
-    episodes = diagnosis["episodes"]
+    episodes = diagnosis.episodes
     if index is None:
-        alert = diagnosis.get("alert")
-        if (
-            alert
-            and at is None
-            and not (alert["firing"] and any(one["resolved"] is False for one in episodes))
-        ):
+        alert = diagnosis.alert
+        if alert and at is None and not (alert["firing"] and any(one.resolved is False for one in episodes)):
             at = _parse_time(alert["at"])
         index = _choose(episodes, at, within)
     elif isinstance(index, bool) or not isinstance(index, int) or not 0 <= index < len(episodes):
         hint = f"use 0 to {len(episodes) - 1}" if episodes else "this incident has no episodes"
         raise InputError.single("episode", f"there is no episode {index!r}", hint)
     chosen = None if index is None else episodes[index]
-    captured = _parse_time(diagnosis["capture"]["at"])
-    episode_templates = {error["template"] for error in chosen["anomalies"]} if chosen else set()
-    recent = [
-        error for error in diagnosis.get("active_errors", ()) if error["template"] not in episode_templates
-    ]
-    errors: dict[str, Document] = {}
-    for error in (*(chosen["anomalies"] if chosen else ()), *diagnosis["other_errors"]):
-        errors.setdefault(error.get("template") or error["text"], error)
-    return {
-        **diagnosis,
-        "episode": index,
-        "headline": _build_headline(diagnosis, chosen, captured),
-        "ranking": {key: chosen[key] for key in RANKING_KEYS} if chosen else diagnosis["ranking"],
-        "unexplained": list(errors.values())[:MAX_ERRORS],
-        "recent_errors": recent,
-    }
+    captured = _parse_time(diagnosis.capture.at)
+    episode_templates = {error.template for error in chosen.anomalies} if chosen else set()
+    recent = [error for error in diagnosis.active_errors if error.template not in episode_templates]
+    errors: dict[str, UnclassifiedError] = {}
+    for error in (*(chosen.anomalies if chosen else ()), *diagnosis.other_errors):
+        errors.setdefault(error.template or error.text, error)
+    return replace(
+        diagnosis,
+        episode=index,
+        headline=_build_headline(diagnosis, chosen, captured),
+        ranking=chosen.ranking if chosen else diagnosis.ranking,
+        unexplained=tuple(errors.values())[:MAX_ERRORS],
+        recent_errors=tuple(recent),
+    )
 
 
 def _parse_time(time: str | None) -> float:
     return datetime.fromisoformat(time).timestamp() if time else math.nan
 
 
-def _list_periods(episode: Document) -> list[tuple[float, float]]:
+def _list_periods(episode: EpisodeSummary) -> list[tuple[float, float]]:
     """Return the start and end of each occurrence. An episode stored by an older release has one."""
-    occurrences = episode.get("occurrences", ())
-    periods = occurrences if len(occurrences) > 1 else [(episode["from"], episode["to"])]
+    occurrences = episode.occurrences
+    periods = occurrences if len(occurrences) > 1 else [(episode.start, episode.end)]
     return [(_parse_time(start), _parse_time(end)) for start, end in periods]
 
 
-def _choose(episodes: Sequence[Document], at: float | None, within: tuple[float, float]) -> int | None:
+def _choose(episodes: Sequence[EpisodeSummary], at: float | None, within: tuple[float, float]) -> int | None:
     periods = [
         (index, start, end)
         for index, episode in enumerate(episodes)
@@ -107,7 +101,7 @@ def _choose(episodes: Sequence[Document], at: float | None, within: tuple[float,
     priorities = {index: _get_priority(episodes[index]) for index, _, _ in periods}
     for index in priorities:
         if any(_is_side_effect(episodes[index], episodes[other]) for other in priorities):
-            priorities[index] = 0, episodes[index]["severity"]
+            priorities[index] = 0, episodes[index].severity
     candidates = [
         index
         for index in priorities
@@ -120,135 +114,127 @@ def _choose(episodes: Sequence[Document], at: float | None, within: tuple[float,
 
 
 def _choose_at_time(
-    episodes: Sequence[Document], periods: Sequence[tuple[int, float, float]], at: float
+    episodes: Sequence[EpisodeSummary], periods: Sequence[tuple[int, float, float]], at: float
 ) -> int:
     """Return the best of the episodes nearest to a time. `periods` holds an episode's index, start and end."""
     distances = [max(start - at, at - end, 0.0) for _, start, end in periods]
     limit = min(distances) + RETRY_S
     # An episode that began around that time is a better match than one that had been running for hours.
     scores = [
-        (episodes[index]["severity"] - math.log1p(abs(at - start) / GAP_S), index)
+        (episodes[index].severity - math.log1p(abs(at - start) / GAP_S), index)
         for (index, start, _), distance in zip(periods, distances, strict=True)
         if distance <= limit
     ]
     return max(scores, key=lambda score: score[0])[1]
 
 
-def _get_priority(episode: Document) -> tuple[int, float]:
+def _get_priority(episode: EpisodeSummary) -> tuple[int, float]:
     """Order the episode of the failing objects first, then ongoing, possibly ongoing and resolved ones by severity."""
-    if episode.get("failing"):
-        return 3, episode["severity"]
-    if episode["resolved"] is False and episode["notable"]:
-        return 2, episode["severity"]
-    has_only_shifts = episode["title"] == UNKNOWN_CAUSE and not episode["quiet"]
-    if episode["resolved"] or (episode["resolved"] is None and has_only_shifts):
-        return 0, episode["severity"]
-    return 1, episode["severity"]
+    if episode.failing:
+        return 3, episode.severity
+    if episode.resolved is False and episode.notable:
+        return 2, episode.severity
+    has_only_shifts = episode.title == UNKNOWN_CAUSE and not episode.quiet
+    if episode.resolved or (episode.resolved is None and has_only_shifts):
+        return 0, episode.severity
+    return 1, episode.severity
 
 
-def _is_side_effect(episode: Document, outage: Document) -> bool:
+def _is_side_effect(episode: EpisodeSummary, outage: EpisodeSummary) -> bool:
     """Return whether a minor episode of unknown outcome began and fell silent during a notable one."""
-    return episode["resolved"] is None and not episode["notable"] and _lies_within(episode, outage)
+    return episode.resolved is None and not episode.notable and _lies_within(episode, outage)
 
 
-def _is_catch_up(episode: Document, outage: Document) -> bool:
+def _is_catch_up(episode: EpisodeSummary, outage: EpisodeSummary) -> bool:
     """Return whether an episode is only the catch-up of chain replicas at the end of a longer outage."""
-    is_lag = {cause["fault"] for cause in episode["causes"]} == {"chain-lags"}
-    began_later = _parse_time(outage["from"]) + RETRY_S < _parse_time(episode["from"])
-    return is_lag and bool(episode["resolved"]) and began_later and _lies_within(episode, outage, RETRY_S)
+    is_lag = {cause.fault for cause in episode.causes} == {"chain-lags"}
+    began_later = _parse_time(outage.start) + RETRY_S < _parse_time(episode.start)
+    return is_lag and bool(episode.resolved) and began_later and _lies_within(episode, outage, RETRY_S)
 
 
-def _lies_within(episode: Document, outage: Document, margin_s: float = 0.0) -> bool:
-    start, end = _parse_time(outage["from"]) - RETRY_S, _parse_time(outage["to"]) + margin_s
-    return (
-        bool(outage["notable"]) and start <= _parse_time(episode["from"]) and _parse_time(episode["to"]) < end
-    )
+def _lies_within(episode: EpisodeSummary, outage: EpisodeSummary, margin_s: float = 0.0) -> bool:
+    start, end = _parse_time(outage.start) - RETRY_S, _parse_time(outage.end) + margin_s
+    return bool(outage.notable) and start <= _parse_time(episode.start) and _parse_time(episode.end) < end
 
 
-def _is_blip(episode: Document) -> bool:
+def _is_blip(episode: EpisodeSummary) -> bool:
     """Return whether an episode is resolved and lasted only a moment."""
-    return (
-        bool(episode["resolved"]) and _parse_time(episode["to"]) - _parse_time(episode["from"]) < MAX_BLIP_S
-    )
+    return bool(episode.resolved) and _parse_time(episode.end) - _parse_time(episode.start) < MAX_BLIP_S
 
 
-def _outlasts(episode: Document, blip: Document) -> bool:
+def _outlasts(episode: EpisodeSummary, blip: EpisodeSummary) -> bool:
     """Return whether an episode is a recurring fault that matters more than a blip."""
-    return episode.get("count", 1) >= MIN_RECURRENCES and (episode["notable"] or not blip["notable"])
+    return episode.count >= MIN_RECURRENCES and (episode.notable or not blip.notable)
 
 
-def _build_headline(diagnosis: Document, episode: Document | None, captured: float) -> str:
-    impact = f"{diagnosis['users_saw']}." if diagnosis.get("users_saw") else ""
-    state = diagnosis["capture"]["summary"]
-    coverage = diagnosis["capture"].get("coverage", {}).get("summary", "")
+def _build_headline(diagnosis: Summary, episode: EpisodeSummary | None, captured: float) -> str:
+    impact = f"{diagnosis.users_saw}." if diagnosis.users_saw else ""
+    state = diagnosis.capture.summary
+    coverage = diagnosis.capture.coverage.summary
     # Incomplete coverage qualifies a healthy state, but not a failure.
-    opening = state if diagnosis["capture"]["healthy"] is False else f"{state} {coverage}".strip()
-    opening = diagnosis.get("about", {}).get("summary", opening)
-    if alert := diagnosis.get("alert"):
-        opening = f"{_describe_alert(alert, captured, 'about' in diagnosis)} {opening}".strip()
+    opening = state if diagnosis.capture.healthy is False else f"{state} {coverage}".strip()
+    opening = diagnosis.about.summary if diagnosis.about else opening
+    if alert := diagnosis.alert:
+        opening = f"{_describe_alert(alert, captured, diagnosis.about is not None)} {opening}".strip()
         if command := FORECAST_COMMANDS.get(alert["name"]):
             opening += f" It is a forecast, which `{command}` explains."
-        elif alert["firing"] and (episode is None or episode["resolved"]):
+        elif alert["firing"] and (episode is None or episode.resolved):
             return f"{impact} {opening} The cause of the alert was not found.".strip()
-    if episode is not None and "statement" in episode:
+    if episode and episode.statement:
         # The title has the duration of each fault, and the period includes the recovery.
         return " ".join(filter(None, (impact, opening, _describe_statement(episode))))
     opening = f"{impact} {opening}".strip()
-    if episode is None or episode["title"] == UNKNOWN_CAUSE:
+    if episode is None or episode.title == UNKNOWN_CAUSE:
         return f"{opening} {_describe_unknown(diagnosis, episode)}".strip()
-    start = _parse_time(episode["from"])
-    end = _parse_time(episode["to"])
-    label = {True: "Earlier", False: "Ongoing", None: "Possibly ongoing"}[episode["resolved"]]
-    if episode["resolved"] and not (episode["notable"] or impact):
+    start = _parse_time(episode.start)
+    end = _parse_time(episode.end)
+    label = {True: "Earlier", False: "Ongoing", None: "Possibly ongoing"}[episode.resolved]
+    if episode.resolved and not (episode.notable or impact):
         label = "Earlier (minor)"
-    cause = episode["causes"][0] if episode["causes"] else {}
-    if cause.get("at") and not episode["truncated"]:
-        start = _parse_time(cause["at"])
-    parts = [episode["title"] + (" (cause unknown)" if cause.get("role", "symptom") == "symptom" else "")]
-    if episode.get("count", 1) > 1:
-        parts.append(
-            f"{episode['count']} times in {humanize_duration(round(end - _parse_time(episode['from'])))}"
-        )
+    cause = next(iter(episode.causes), None)
+    if cause and cause.at and not episode.truncated:
+        start = _parse_time(cause.at)
+    parts = [episode.title + (" (cause unknown)" if not cause or cause.role == "symptom" else "")]
+    if episode.count > 1:
+        parts.append(f"{episode.count} times in {humanize_duration(round(end - _parse_time(episode.start)))}")
     elif end - start >= 1:
-        parts.append(
-            f"for {'at least ' if episode['truncated'] else ''}{humanize_duration(round(end - start))}"
-        )
-    elif "time_of_day" in cause:
-        parts.append(f"from {cause['time_of_day']} log time (the log has no dates)")
+        parts.append(f"for {'at least ' if episode.truncated else ''}{humanize_duration(round(end - start))}")
+    elif cause and cause.time_of_day:
+        parts.append(f"from {cause.time_of_day} log time (the log has no dates)")
     if captured - end >= RETRY_S:
-        last = "" if episode["resolved"] else "last logged "
+        last = "" if episode.resolved else "last logged "
         reference = "capture" if state else "the logs end"
         parts.append(f"{last}{humanize_duration(round(captured - end))} before {reference}")
     return f"{opening} {label}: {', '.join(parts)}.".strip()
 
 
-def _describe_unknown(diagnosis: Document, episode: Document | None) -> str:
+def _describe_unknown(diagnosis: Summary, episode: EpisodeSummary | None) -> str:
     """Return the conclusion for evidence in which no rule found a fault or a symptom."""
-    if episode is not None and episode["resolved"] is not True:
-        label = "Ongoing" if episode["resolved"] is False else "Possibly ongoing"
+    if episode is not None and episode.resolved is not True:
+        label = "Ongoing" if episode.resolved is False else "Possibly ongoing"
         return f"{label}, cause unknown: no rule explains the evidence."
-    if diagnosis.get("users_saw") and not find_failure_sign(diagnosis):
+    if diagnosis.users_saw and not find_failure_sign(diagnosis):
         return "Cause unknown."
     return describe_without_episode(diagnosis)
 
 
-def _describe_statement(episode: Document) -> str:
-    start, end = (episode[key][:19].replace("T", " ") for key in ("from", "to"))
+def _describe_statement(episode: EpisodeSummary) -> str:
+    start, end = (str(time)[:19].replace("T", " ") for time in (episode.start, episode.end))
     period = f"{start} to {end.removeprefix(start[:11])} UTC"
-    title = episode["title"].rstrip(".")
-    if any(cause["confidence"] == "confirmed" for cause in episode["causes"]):
+    title = episode.title.rstrip(".")
+    if any(cause.confidence == "confirmed" for cause in episode.causes):
         return f"Stated: {title}. Period: {period}."
     return f"Stated period: {period}. No cause is stated" + (
         "." if title in ("", UNKNOWN_CAUSE) else f"; the evidence suggests: {title}."
     )
 
 
-def _describe_alert(alert: Document, captured: float, has_subject: bool) -> str:
+def _describe_alert(alert: Alert, captured: float, has_subject: bool) -> str:
     others = f" (1 of {alert['others'] + 1})" if alert["others"] else ""
     verb = "has been firing since" if alert["firing"] else "is resolved; it fired at"
     subject = alert.get("replica") or alert.get("workload")
     others += f" for {subject}" if subject else ""
-    text = f"Alert {alert['name']}{others} {verb} {datetime.fromisoformat(alert['at']):%Y-%m-%d %H:%M:%S} UTC"
+    text = f"Alert {alert['name']}{others} {verb} {datetime.fromisoformat(str(alert['at'])):%Y-%m-%d %H:%M:%S} UTC"
     if _parse_time(alert["at"]) > captured:
         text += ", after the evidence ends"
     return text + (
@@ -258,45 +244,34 @@ def _describe_alert(alert: Document, captured: float, has_subject: bool) -> str:
     )
 
 
-def with_episodes(diagnosis: Document) -> dict[str, Any]:
-    """Return a diagnosis with the episode keys. One stored by an older release becomes a single episode."""
-    if "episodes" in diagnosis:
-        return dict(diagnosis)
+def convert_to_episode(diagnosis: Summary) -> Summary:
+    """Return a diagnosis that an older release stored without episodes, as a single episode."""
     note = "stored by an older release; ingest the logs again to split them into episodes"
-    causes = [
-        {
-            **cause,
-            "resolved": False,
-            "fault": cause["kind"],
-            "role": "cause",
-            "confidence": "low",
-            "confidence_evidence": [note],
-            "quote": None,
-            "findings": [
-                n for n, finding in enumerate(diagnosis["findings"]) if finding["text"] == cause["text"]
-            ],
-            **{key: [{**line, "raw": line["text"]} for line in cause[key]] for key in ("for", "against")},
-        }
-        for cause in diagnosis["ranking"]["causes"]
-    ]
-    errors = [{**error, "reason": "background", "template": ""} for error in diagnosis["unexplained"]]
-    episode = {
-        **diagnosis["ranking"],
-        "from": diagnosis.get("from"),
-        "to": diagnosis.get("to"),
-        "occurrences": [[diagnosis.get("from"), diagnosis.get("to")]],
-        "count": 1,
-        "resolved": None,
-        "resolution": note,
-        "title": causes[0]["name"] if causes else "",
-        "severity": 0.0,
-        "notable": True,
-        "failing": False,
-        "components": sorted({name for cause in causes for name in cause["components"]}),
-        "causes": causes,
-        "findings": list(range(len(diagnosis["findings"]))),
-        **{key: [] for key in ("truncated", "changes", "anomalies", "unexplained_lines")},
-    }
-    capture: Document = {"at": diagnosis.get("to"), "summary": "", "healthy": None, "checks": []}
-    added = {"ongoing": None, "capture": capture, "background": [], "other_errors": errors}
-    return select({**diagnosis, **added, "episodes": [episode] if causes else []})
+    causes = tuple(
+        replace(
+            cause,
+            resolved=False,
+            fault=cause.kind,
+            role="cause",
+            confidence="low",
+            confidence_evidence=(note,),
+            findings=tuple(n for n, finding in enumerate(diagnosis.findings) if finding.text == cause.text),
+        )
+        for cause in diagnosis.ranking.causes
+    )
+    episode = EpisodeSummary(
+        **vars(replace(diagnosis.ranking, causes=causes)),
+        start=diagnosis.start,
+        end=diagnosis.end,
+        occurrences=((diagnosis.start, diagnosis.end),),
+        resolution=note,
+        title=causes[0].name if causes else "",
+        components=tuple(sorted({name for cause in causes for name in cause.components})),
+        findings=tuple(range(len(diagnosis.findings))),
+    )
+    return replace(
+        diagnosis,
+        capture=CapturedState(diagnosis.end),
+        other_errors=diagnosis.unexplained,
+        episodes=(episode,) if causes else (),
+    )

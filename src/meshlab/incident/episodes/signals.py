@@ -177,7 +177,7 @@ def _reopen_recurring(classified: Sequence[Signal], end: float) -> list[Signal]:
         (one for one in classified if one.dated and one.finding and "replica_state" in one.finding.details),
         lambda one: one.finding and one.finding.details["replica"],
     )
-    reopened = {}
+    reopened: dict[Signal, Signal] = {}
     for repeats in (repeats for repeats in outages.values() if len(repeats) >= MIN_RECURRENCES):
         pause_s = median(later.start - earlier.last for earlier, later in pairwise(repeats))
         if repeats[-1].resolved and end - repeats[-1].last < pause_s <= GAP_S:

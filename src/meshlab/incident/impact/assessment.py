@@ -16,7 +16,7 @@ from meshlab.incident.detect.bursts import group_by, group_overlapping
 from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding
 from meshlab.incident.detect.timeline import build_observed_timeline
 from meshlab.incident.episodes import scope
-from meshlab.incident.episodes.scope import Summary, in_scope, seconds
+from meshlab.incident.episodes.scope import in_scope, seconds
 from meshlab.incident.impact.chains import derive_service_states
 from meshlab.incident.impact.client_failures import select_client_failures
 from meshlab.incident.impact.logs import classify_findings, reopen_findings
@@ -26,6 +26,8 @@ from meshlab.incident.impact.spans import Period, Span, merge_spans
 from meshlab.incident.record import Incident, get_service_names, has_spec, has_topology
 from meshlab.incident.store.documents import UNKNOWN_METRIC
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
+from meshlab.incident.summary.evidence import UnreadFile
+from meshlab.incident.summary.records import Summary
 from meshlab.model import InputError, Interval, Timeline, Topology
 
 if TYPE_CHECKING:
@@ -93,7 +95,7 @@ def assess_impact(
     if summary:
         findings = reopen_findings(incident, summary)
         relevant = [findings[index] for index in in_scope(summary)]
-        background = {item["finding"] for item in summary["background"]}
+        background = {item.finding for item in summary.background}
         findings = [
             finding
             for index, finding in enumerate(findings)
@@ -116,7 +118,7 @@ def assess_impact(
     names = get_service_names(topology) if topology else {}
     failures = group_by(
         select_client_failures(summary, period) if summary else (),
-        lambda failure: str(names.get(failure["service"], failure["service"])),
+        lambda failure: str(names.get(failure.service, failure.service)),
     )
     impacts = {
         name: replace(
@@ -169,18 +171,18 @@ def require_clear_series(incident: Incident, summary: Summary) -> None:
     InputError
         For example, nothing says whether it is a rate or a counter.
     """
-    if "statement" in scope.selected(summary):
+    if summary.selected.statement:
         from meshlab.incident.impact.request_series import find_requests
 
         if questions := find_requests(incident, summary).questions:
             raise InputError(questions)
 
 
-def list_unread_files(summary: Summary, impacts: Iterable[Impact]) -> list[Summary]:
+def list_unread_files(summary: Summary, impacts: Iterable[Impact]) -> list[UnreadFile]:
     """Return the summary's ``unread`` files, without those whose series measured requests after all."""
     all_series = (series for impact in impacts if impact.requests for series in impact.requests.series)
     used = {series.file for series in all_series}
-    return [file for file in summary["unread"] if file["path"] not in used or file["why"] != UNKNOWN_METRIC]
+    return [file for file in summary.unread if file.path not in used or file.why != UNKNOWN_METRIC]
 
 
 def _choose_requests(
@@ -251,8 +253,8 @@ def find_period(summary: Summary | None, spans: Iterable[Sequence[Span]]) -> Per
         for span in service_spans
         if span.is_dated and (span.fails_requests or not span.state.serving)
     ]
-    if summary and summary.get("from") and summary.get("to"):
-        first, last = seconds(summary["from"]), seconds(summary["to"])
+    if summary and summary.start and summary.end:
+        first, last = seconds(summary.start), seconds(summary.end)
         start, end = scope.period(summary)
         episode = (start if math.isfinite(start) else first, end if math.isfinite(end) else last)
         groups = group_overlapping([episode, *outages], lambda bounds: (bounds[0], bounds[1] + MAX_PAUSE_S))
@@ -261,7 +263,7 @@ def find_period(summary: Summary | None, spans: Iterable[Sequence[Span]]) -> Per
 
 
 def _get_stated_period(summary: Summary | None) -> Period | None:
-    return scope.period(summary) if summary and "statement" in scope.selected(summary) else None
+    return scope.period(summary) if summary and summary.selected.statement else None
 
 
 def _collect_spans(

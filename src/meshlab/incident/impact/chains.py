@@ -9,9 +9,9 @@ from typing import NamedTuple
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.chains.nodes import POD_PATTERN, identify_chain
 from meshlab.incident.detect.chains.outages import FAULT_BY_STATE
-from meshlab.incident.detect.chains.replicas import read_intervals
-from meshlab.incident.episodes.scope import Summary
 from meshlab.incident.impact.spans import Source, Span
+from meshlab.incident.summary.evidence import CheckResult
+from meshlab.incident.summary.records import Summary
 from meshlab.model import State
 from meshlab.model.chains.states import MIN_LIMIT_S, ReplicaState, StateInterval
 
@@ -31,23 +31,18 @@ class ServiceStates(NamedTuple):
 
 def list_histories(summary: Summary) -> list[History]:
     """Return the states of each replica."""
-    return list(
-        group_by(read_intervals(summary), lambda interval: (interval.workload, interval.replica)).values()
-    )
+    return list(group_by(summary.intervals, lambda interval: (interval.workload, interval.replica)).values())
 
 
 def map_services(summary: Summary) -> dict[str, str]:
     """Return the main workload of each workload's Service. In a summary of 0.5.0, each workload is its own."""
-    return {
-        replica["workload"]: replica.get("service", replica["workload"])
-        for replica in summary.get("replicas", ())
-    }
+    return {replica.workload: replica.service or replica.workload for replica in summary.replicas}
 
 
-def list_chain_pods(summary: Summary) -> dict[str, Summary]:
+def list_chain_pods(summary: Summary) -> dict[str, CheckResult]:
     """Return the check of each pod that is named like a chain replica."""
-    pods = (check for check in summary["capture"]["checks"] if check["kind"] == "pod")
-    return {pod["name"]: pod for pod in pods if POD_PATTERN.fullmatch(pod["name"])}
+    pods = (check for check in summary.capture.checks if check.kind == "pod")
+    return {pod.name: pod for pod in pods if POD_PATTERN.fullmatch(pod.name)}
 
 
 def derive_service_states(
@@ -59,10 +54,8 @@ def derive_service_states(
     Service outside the spec has the replicas in the evidence, and needs one.
     """
     names = map_services(summary)
-    specs = {
-        names[replica["workload"]]: replica.get("service_spec") for replica in summary.get("replicas", ())
-    }
-    sizes = sizes or {name: (spec["replicas"], spec["needed"]) for name, spec in specs.items() if spec}
+    specs = {names[replica.workload]: replica.service_spec for replica in summary.replicas}
+    sizes = sizes or {name: (spec.replicas, spec.needed) for name, spec in specs.items() if spec}
     pods = group_by(list_chain_pods(summary), identify_chain)
     services = {}
     for name, histories in group_by(
@@ -70,8 +63,8 @@ def derive_service_states(
     ).items():
         count, needed = sizes.get(name, (len(pods[name]), 1))
         count = max(count, len(histories))
-        entries = (replica for replica in summary["replicas"] if names[replica["workload"]] == name)
-        resolution_s = max(max(replica["block_s"], replica.get("step_s", 0.0)) for replica in entries)
+        entries = (replica for replica in summary.replicas if names[replica.workload] == name)
+        resolution_s = max(max(replica.block_s, replica.step_s) for replica in entries)
         # Logs with and without dates share no time axis. The kind with the longest fault decides.
         longest = max(
             (interval for history in histories for interval in history),

@@ -10,13 +10,16 @@ import math
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import group_overlapping
 from meshlab.incident.detect.formatting import format_count, summarize_names
-from meshlab.incident.episodes.scope import Summary, period, seconds, selected
+from meshlab.incident.episodes.scope import period, seconds
 from meshlab.incident.store.events import format_rfc3339
+from meshlab.incident.summary.evidence import ClientFailure
+from meshlab.incident.summary.records import Summary
 
 if TYPE_CHECKING:
     from meshlab.incident.store.templates import LogTemplate
@@ -64,35 +67,37 @@ def find_client_failures(templates: Iterable[LogTemplate]) -> list[dict[str, Any
     return sorted(failures, key=lambda failure: -failure["duration_s"])[:MAX_PERIODS]
 
 
-def select_client_failures(summary: Summary, within: tuple[float, float] | None = None) -> list[Summary]:
+def select_client_failures(
+    summary: Summary, within: tuple[float, float] | None = None
+) -> list[ClientFailure]:
     """Return the failures in a period or the selected episode, each with whether it was ``ongoing`` at the end."""
-    if not (within or selected(summary).get("from")):
+    if not (within or summary.selected.start):
         return []
     start, end = within or period(summary)
     return [
-        {**failure, "ongoing": seconds(summary["to"]) - seconds(failure["to"]) <= MAX_GAP_S}
-        for failure in summary.get("client_failures", ())
-        if seconds(failure["from"]) <= end and seconds(failure["to"]) >= start
-        if failure["service"] in _SERVICE_PATTERNS or seconds(failure["from"]) >= start - LEAD_S
+        replace(failure, ongoing=seconds(summary.end) - seconds(failure.end) <= MAX_GAP_S)
+        for failure in summary.client_failures
+        if seconds(failure.start) <= end and seconds(failure.end) >= start
+        if failure.service in _SERVICE_PATTERNS or seconds(failure.start) >= start - LEAD_S
     ]
 
 
-def describe_failures(failures: Sequence[Summary]) -> str:
+def describe_failures(failures: Sequence[ClientFailure]) -> str:
     """Describe the failures of one service's clients."""
     clients = dict.fromkeys(
-        " on ".join(dict.fromkeys(filter(None, (failure["program"], failure["component"])))) or "a client"
+        " on ".join(dict.fromkeys(filter(None, (failure.program, failure.component)))) or "a client"
         for failure in failures
     )
-    errors = format_count(sum(failure["errors"] for failure in failures), "error")
-    ongoing = ", until the logs end" * any(failure["ongoing"] for failure in failures)
+    errors = format_count(sum(failure.errors for failure in failures), "error")
+    ongoing = ", until the logs end" * any(failure.ongoing for failure in failures)
     duration = humanize_duration(math.floor(measure_duration(failures)))
     return f"requests from {summarize_names(list(clients), 2)} failed for {duration}{ongoing} ({errors})"
 
 
-def measure_duration(failures: Iterable[Summary]) -> float:
+def measure_duration(failures: Iterable[ClientFailure]) -> float:
     """Return a lower bound on the seconds in which some client was failing. Overlapping periods count once."""
-    groups = group_overlapping(failures, lambda failure: (seconds(failure["from"]), seconds(failure["to"])))
-    return sum(max(float(failure["duration_s"]) for failure in group) for group in groups)
+    groups = group_overlapping(failures, lambda failure: (seconds(failure.start), seconds(failure.end)))
+    return sum(max(failure.duration_s for failure in group) for group in groups)
 
 
 def _identify_service(template: LogTemplate) -> str:

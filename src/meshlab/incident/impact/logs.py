@@ -9,10 +9,11 @@ from itertools import combinations
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding, TimeBounds, measure_gap
-from meshlab.incident.episodes.scope import Summary, seconds, selected
+from meshlab.incident.episodes.scope import seconds
 from meshlab.incident.impact.spans import Source, Span
 from meshlab.incident.record import Incident, get_service_names, has_topology
 from meshlab.incident.store.rows import EvidenceRow
+from meshlab.incident.summary.records import EpisodeSummary, Summary
 from meshlab.model import State, Topology
 from meshlab.model.states import SERVICES
 
@@ -26,23 +27,23 @@ RECOVERY_KEYS = {"nospace": "alarm", "audit-blocked": "audit"}
 
 def reopen_findings(incident: Incident, summary: Summary) -> list[IncidentFinding]:
     """Return the findings, without an end for those of the selected episode that last until the evidence ends."""
-    episode = selected(summary)
+    episode = summary.selected
     findings = list(incident.findings)
-    for cause in (episode.get("automatic") or episode).get("causes", ()):
-        for index in () if cause["resolved"] else cause["findings"]:
+    for cause in (episode.automatic or episode).causes:
+        for index in () if cause.resolved else cause.findings:
             if _ends_with_the_evidence(findings[index], episode):
                 findings[index] = replace(findings[index], end=None)
     return findings
 
 
-def _ends_with_the_evidence(finding: IncidentFinding, episode: Summary) -> bool:
+def _ends_with_the_evidence(finding: IncidentFinding, episode: EpisodeSummary) -> bool:
     """Return whether the end of a finding is only its latest line. One that counts its lines has no other end."""
-    if finding.end is None or finding.recovery or episode["resolved"]:
+    if finding.end is None or finding.recovery or episode.resolved:
         return False
-    silence_s = seconds(episode["to"]) - finding.end[1]
+    silence_s = seconds(episode.end) - finding.end[1]
     if finding.count:
         return silence_s < BURST_GAP_S
-    return episode["resolved"] is False and silence_s < BURST_S
+    return episode.resolved is False and silence_s < BURST_S
 
 
 def classify_findings(

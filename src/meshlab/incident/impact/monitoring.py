@@ -4,25 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from meshlab.incident.episodes.scope import Summary
 from meshlab.incident.impact.spans import Source, Span
+from meshlab.incident.summary.records import Summary
 from meshlab.model import Interval, State, Timeline
 
 
 def iter_monitored_spans(summary: Summary) -> Iterator[tuple[str, Span]]:
     """Yield each service's name with a state from its metrics or alerts. A summary of 0.5.0 has none."""
-    for monitored in summary.get("monitored_states", ()):
+    for monitored in summary.monitored_states:
         span = Span(
-            State(monitored["state"]),
-            monitored["start"],
-            monitored["end"],
-            Source(monitored["source"]),
-            tuple(monitored["proof"]),
-            monitored["resolution_s"] / 2,
-            monitored["resolution_s"],
-            monitored["has_ended"],
+            State(monitored.state),
+            monitored.start,
+            monitored.end,
+            Source(monitored.source),
+            tuple(monitored.proof),
+            monitored.resolution_s / 2,
+            monitored.resolution_s,
+            monitored.has_ended,
         )
-        yield monitored["service"], span
+        yield monitored.service, span
 
 
 def list_probed_spans(recording: Timeline, service: str) -> list[Span]:

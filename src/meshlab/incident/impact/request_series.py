@@ -12,13 +12,13 @@ from meshlab.base.messages.suggestions import suggest_names
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.chains.nodes import identify_chain
 from meshlab.incident.detect.formatting import summarize_names
-from meshlab.incident.episodes.scope import Summary, selected
 from meshlab.incident.impact.amounts import UnclearSeries
 from meshlab.incident.impact.requests import MeasuredRequests, measure_counts, measure_shares
 from meshlab.incident.impact.samples import SampledSeries, read_sampled_series
 from meshlab.incident.impact.selectors import SeriesKind, StatedSeries, parse_selector
 from meshlab.incident.impact.spans import Period, Source
 from meshlab.incident.record import Incident, get_service_names, has_spec
+from meshlab.incident.summary.records import Summary
 from meshlab.model import InputError, Problem
 from meshlab.model.profiles import CHAINS
 from meshlab.model.tables.metrics import identify_metric, load_metrics
@@ -84,14 +84,15 @@ def find_requests(incident: Incident, summary: Summary | None) -> RequestEvidenc
     InputError
         The statement names a service or a series that does not exist, or a ratio that is not from 0 to 1.
     """
-    statement = selected(summary).get("statement", {}) if summary else {}
-    all_series = read_sampled_series(incident.rows, bool if statement.get("requests") else _find_metric)
+    statement = summary.selected.statement if summary else None
+    requests, lines = (statement.requests, statement.request_lines) if statement else ({}, {})
+    all_series = read_sampled_series(incident.rows, bool if requests else _find_metric)
     names = _name_services(incident)
     usual = [series for series in all_series if _find_metric(series.name)]
     by_service = group_by(usual, lambda series: _identify_service(series, names))
     unassigned = dict.fromkeys(series.name for series in by_service.pop("", ()))
     with_errors = {_find_metric(series.name) for series in usual if _is_failure(series)}
-    stated = {name: StatedSeries.from_dict(entry) for name, entry in statement.get("requests", {}).items()}
+    stated = {name: StatedSeries.from_dict(entry) for name, entry in requests.items()}
     stated |= {
         name: StatedSeries() for name in by_service if name not in {names.get(key, key) for key in stated}
     }
@@ -105,10 +106,10 @@ def find_requests(incident: Incident, summary: Summary | None) -> RequestEvidenc
                 # Probes need no kind, so they remain if the counters are unclear.
                 candidates[service] = _measure_probes(group)
                 candidates[service][:0] = _iter_counted(group, with_errors, entry.kind)
-            elif summary and summary["files"]:
+            elif summary and summary.files:
                 candidates[service] = [_measure_stated(entry, all_series)]
         except InputError as error:
-            file, line = statement.get("request_lines", {}).get(name, ("statement", 0))
+            file, line = lines.get(name, ("statement", 0))
             problem = error.problems[0]
             located = Problem(file, line, 0, f"requests.{name}: {problem.message}", problem.hint)
             if not isinstance(error, UnclearSeries):

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any, Literal
 from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import group_overlapping
 from meshlab.incident.detect.interface import IncidentFinding
-from meshlab.incident.episodes.scope import Summary
 from meshlab.incident.impact.client_failures import describe_failures, measure_duration
 from meshlab.incident.impact.logs import TIME_RESOLUTION_S
 from meshlab.incident.impact.spans import Disagreement, Period, Source, Span
+from meshlab.incident.summary.evidence import ClientFailure
 from meshlab.model import State
 
 if TYPE_CHECKING:
@@ -55,7 +55,7 @@ class Impact:
     disagreements: tuple[Disagreement, ...] = ()
     symptoms: tuple[IncidentFinding, ...] = ()
     dependency: str = ""
-    client_failures: tuple[Summary, ...] = ()
+    client_failures: tuple[ClientFailure, ...] = ()
     requests_per_second: float = 0.0
     requests: MeasuredRequests | None = None
 
@@ -228,7 +228,7 @@ class Impact:
     @property
     def is_ongoing(self) -> bool:
         """Whether no end of its last outage, or of its clients' failures, was observed."""
-        return self._is_open or any(failure["ongoing"] for failure in self.client_failures)
+        return self._is_open or any(failure.ongoing for failure in self.client_failures)
 
     @property
     def is_end_unknown(self) -> bool:
@@ -250,7 +250,7 @@ class Impact:
         """The lines of the longest outages and the client failures, or else of its other states and symptoms."""
         longest = sorted(self.failures, key=lambda outage: (outage.has_ended, -outage.length_s))
         lines = [line for outage in longest for line in outage.proof]
-        lines += [line for failure in self.client_failures for line in failure["proof"]]
+        lines += [line for failure in self.client_failures for line in failure.proof]
         worst = sorted(self.spans, key=lambda span: -span.state.severity)
         lines = lines or [line for item in worst or self.symptoms for line in item.proof[:1]]
         return tuple(dict.fromkeys(lines))[:MAX_CITATIONS]

@@ -6,7 +6,6 @@ import math
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any
 
 from meshlab.base.units import humanize_duration
 from meshlab.incident.catalogue.table import FAULTS
@@ -16,6 +15,7 @@ from meshlab.incident.record import Incident, get_service_names
 from meshlab.incident.record import has_spec as has_spec
 from meshlab.incident.record import has_topology as has_topology
 from meshlab.incident.store.rows import EvidenceRow
+from meshlab.incident.summary.causes import Cause
 from meshlab.model import RaftGroup, State, Topology
 from meshlab.model.spec import reference
 from meshlab.simulate.scenario.checks import check_faults
@@ -79,9 +79,9 @@ class FindingScenario:
     shared: SharedCauses = field(default_factory=dict)
 
 
-def get_first_finding(incident: Incident, cause: Mapping[str, Any]) -> IncidentFinding | None:
+def get_first_finding(incident: Incident, cause: Cause) -> IncidentFinding | None:
     """Return the first finding of a ranked cause."""
-    return next((incident.findings[index] for index in cause.get("findings", ())), None)
+    return next((incident.findings[index] for index in cause.findings), None)
 
 
 def build_finding_scenario(

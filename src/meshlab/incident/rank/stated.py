@@ -10,12 +10,13 @@ from typing import Any
 
 from meshlab.base.errors import Problem
 from meshlab.base.messages.suggestions import suggest_names
-from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.formatting import join_names
-from meshlab.incident.episodes.scope import SHARED_CAUSE, Summary, seconds
+from meshlab.incident.episodes.scope import SHARED_CAUSE, seconds
 from meshlab.incident.graph.objects import guess_workload_name
+from meshlab.incident.impact.service import format_duration
 from meshlab.incident.rank.scenario import BEFORE_S, SharedCauses
+from meshlab.incident.summary.records import EpisodeSummary, Summary
 from meshlab.model import InputError, Topology
 from meshlab.model.platform.chain_names import get_pod_name, name_replicas
 from meshlab.simulate.scenario.dump import dump_fault
@@ -42,8 +43,8 @@ def locate_pods(topology: Topology, summary: Summary) -> Pods:
     ]
     programs += [("kube-apiserver", api.name, api.members) for api in topology.services if api.role == "api"]
     pods |= {f"{program}-{node}": (name, node) for program, name, nodes in programs for node in nodes}
-    seen = {one["replica"]: one.get("machine") for one in summary.get("replicas", ())}
-    seen |= {check["name"]: check["node"] for check in summary["capture"]["checks"] if check["kind"] == "pod"}
+    seen = {one.replica: one.machine for one in summary.replicas}
+    seen |= {check.name: check.node for check in summary.capture.checks if check.kind == "pod"}
     for pod, machine in seen.items():
         name = pod.rpartition("/")[2]
         component = pods[name][0] if name in pods else guess_workload_name(name)
@@ -53,7 +54,7 @@ def locate_pods(topology: Topology, summary: Summary) -> Pods:
 
 
 def build_stated_scenario(
-    episode: Summary, topology: Topology, pods: Pods, lines: Sequence[tuple[str, int]] = ()
+    episode: EpisodeSummary, topology: Topology, pods: Pods, lines: Sequence[tuple[str, int]] = ()
 ) -> tuple[Scenario, float]:
     """Return the scenario of a stated episode, which ends with its period, and its start in Unix seconds.
 
@@ -64,13 +65,12 @@ def build_stated_scenario(
     InputError
         A fault is invalid for this cluster, or begins after the period.
     """
-    faults, end = episode["statement"]["faults"], seconds(episode["to"])
-    zero = min([seconds(episode["from"]), *(seconds(fault["at"]) - BEFORE_S for fault in faults)])
+    assert episode.statement is not None
+    faults, end = episode.statement.faults, seconds(episode.end)
+    zero = min([seconds(episode.start), *(seconds(fault["at"]) - BEFORE_S for fault in faults)])
     document = {"name": "statement", "horizon": f"{end - zero:.3f}s"}
     entries: list[dict[str, Any]] = []
-    leaders = {
-        group: pods.get(name, ("", name))[1] for group, name in episode["statement"]["leaders"].items()
-    }
+    leaders = {group: pods.get(name, ("", name))[1] for group, name in episode.statement.leaders.items()}
     file, line = "leaders", 0
     try:
         scenario = load_scenario({**document, "leaders": leaders}, topology)
@@ -86,15 +86,16 @@ def build_stated_scenario(
 
 
 def group_shared_faults(
-    episode: Summary, topology: Topology, pods: Pods, scenario: Scenario, zero: float
+    episode: EpisodeSummary, topology: Topology, pods: Pods, scenario: Scenario, zero: float
 ) -> SharedCauses:
     """Return the faults of `build_stated_scenario` that the statement attributes to each shared cause.
 
     An entry that stands for several faults, such as one of all uplinks of a site, is a shared cause too.
     """
+    assert episode.statement is not None
     causes: dict[str, list[Fault]] = {}
     document = {"name": scenario.name, "horizon": f"{scenario.horizon:.3f}s"}
-    for entry in episode["statement"]["faults"]:
+    for entry in episode.statement.faults:
         converted = _convert_fault(entry, zero, topology, pods)
         faults = load_scenario({**document, "faults": [converted]}, topology).faults
         if SHARED_CAUSE in entry or len(faults) > 1:
@@ -133,7 +134,7 @@ def describe_faults(scenario: Scenario, zero: float, *, has_times: bool = True) 
     def describe(faults: Sequence[Fault]) -> str:
         first = faults[0]
         at = f" at {datetime.fromtimestamp(round(zero + first.at), UTC):%H:%M:%S} UTC" * has_times
-        duration = f" for {humanize_duration(first.lasts)}" if 0 < first.lasts < math.inf else ""
+        duration = f" for {format_duration(first.lasts)}" if 0 < first.lasts < math.inf else ""
         return f"{describe_together(faults)}{at}{duration}"
 
     simultaneous = group_by(scenario.faults, lambda fault: (fault.at, fault.lasts))

@@ -13,7 +13,6 @@ from typing import Literal, NamedTuple
 from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import group_by, group_overlapping
 from meshlab.incident.detect.chains.outages import FAULT_BY_STATE
-from meshlab.incident.detect.chains.replicas import read_intervals
 from meshlab.incident.detect.formatting import join_names
 from meshlab.incident.detect.observations import BLIP_S
 from meshlab.incident.impact.assessment import IncidentImpact
@@ -23,8 +22,8 @@ from meshlab.incident.impact.spans import Source, Span
 from meshlab.incident.rank.stated import locate_pods
 from meshlab.incident.report.compared_requests import MAX_FAILOVER_S, ComparedRequests
 from meshlab.incident.report.formatting import format_range
-from meshlab.incident.report.from_logs.summary import Summary
 from meshlab.incident.report.runs import Run
+from meshlab.incident.summary.records import Summary
 from meshlab.model import Interval, State, Timeline, Topology
 from meshlab.model.chains.states import MIN_LIMIT_S, ReplicaState
 from meshlab.model.platform.chain_names import get_pod_name, name_replicas
@@ -214,7 +213,7 @@ def compare(
             [name, *(machine.name for machine in topology.machines_in(name))] if name in places else [name]
         )
         # Only probes show that a machine was up. In logs, that is inferred from the absence of a finding.
-        is_probed = name not in places or "watched" in summary
+        is_probed = name not in places or summary.watched
         groups = [group.name for group in topology.raft_groups if set(group.voters) & set(members)]
         component_symptoms = _compare_component(name, members, groups, observed, runs)
         symptoms += [
@@ -253,10 +252,10 @@ def _compare_scraped_machines(
     summary: Summary, topology: Topology, runs: Sequence[Timeline], zero: float
 ) -> Iterator[Symptom]:
     """Yield the machines that are off in the replay while their replicas reported heights, even constant ones."""
-    scraped = {entry["replica"] for entry in summary.get("replicas", ()) if entry.get("step_s")}
+    scraped = {entry.replica for entry in summary.replicas if entry.step_s}
     reporting = (
         interval
-        for interval in read_intervals(summary)
+        for interval in summary.intervals
         if interval.replica in scraped and interval.is_dated and interval.machine in topology
         if interval.state not in (ReplicaState.DOWN, ReplicaState.UNKNOWN)
     )
@@ -336,7 +335,7 @@ def _observe_replicas(summary: Summary, topology: Topology, zero: float) -> Time
     }
     intervals = []
     sources: dict[str, str] = {}
-    for interval in read_intervals(summary):
+    for interval in summary.intervals:
         pod = pods.get((interval.workload, interval.machine), interval.replica)
         is_placed = pod in pods.values() and sources.setdefault(pod, interval.replica) == interval.replica
         if is_placed and interval.is_dated and interval.state in states:
@@ -388,7 +387,7 @@ def _compare_service(impact: Impact, observed: Timeline, runs: Sequence[Timeline
     seen_s = observed.downtime(name)
     # A client on a failed or partitioned machine fails while the service stays available.
     has_lost_clients = all(
-        any(run.downtime(failure["component"]) for run in runs) for failure in impact.client_failures
+        any(run.downtime(failure.component) for run in runs) for failure in impact.client_failures
     )
     proven_s = min(
         max(impact.outage_s, 0.0 if has_lost_clients else impact.client_failures_s), observed.horizon
@@ -452,9 +451,9 @@ def _compare_vault_pods(
     names: Mapping[str, str], summary: Summary, runs: Sequence[Timeline], zero: float
 ) -> Iterator[Symptom]:
     """Yield the pods that the replay stops while Prometheus scraped them. A failed scrape can have other causes."""
-    for pod, entries in group_by(summary.get("scraped_pods", ()), lambda entry: entry["pod"]).items():
-        periods = [Interval(pod, State.UP, entry["start"] - zero, entry["end"] - zero) for entry in entries]
+    for pod, entries in group_by(summary.scraped_pods, lambda entry: entry.pod).items():
+        periods = [Interval(pod, State.UP, entry.start - zero, entry.end - zero) for entry in entries]
         surplus_s = _sum_downtimes(runs, names[pod], periods)[0] if pod in names else 0.0
         if surplus_s > 2 * MIN_LIMIT_S:
             text = f"{pod} unavailable for {_format(surplus_s)} in which it was scraped"
-            yield Symptom(pod, "not observed", text, tuple(entries[0]["proof"]))
+            yield Symptom(pod, "not observed", text, tuple(entries[0].proof))

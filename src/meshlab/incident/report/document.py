@@ -37,8 +37,8 @@ def build_report(facts: ReportFacts) -> Report:
     """Return the two pages followed by the appendix, whose sections without content are left out."""
     incident = facts.incident
     timeline = build_timeline(facts)
-    title = facts.written.get("title") or facts.headline
-    owner = f"Owner: {facts.written['owner']}" if facts.written.get("owner") else ""
+    title = facts.written.title or facts.headline
+    owner = f"Owner: {facts.written.owner}" if facts.written.owner else ""
     subtitle = " · ".join(filter(None, (f"Post-mortem of {facts.name}", _describe_period(facts), owner)))
     heading_lines = 1.5 * estimate_lines(title, width=LINE_WIDTH / 1.8) + estimate_lines(subtitle)
     pages = build_main_pages(facts, timeline, heading_lines)

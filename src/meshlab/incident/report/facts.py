@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.base.reporting.blocks import Section, Statement
+from meshlab.incident.summary.causes import Ranking, RejectedCause
+from meshlab.incident.summary.evidence import Replica
+from meshlab.incident.summary.written import Written
 
 if TYPE_CHECKING:
     from meshlab.incident.impact.assessment import IncidentImpact
@@ -97,7 +100,9 @@ class ReportFacts:
     incident: Incident
     name: str
     subtitle: str
-    ranking: Mapping[str, Any]
+    ranking: Ranking
+    rejected: tuple[RejectedCause, ...]
+    written: Written
     headline: str
     is_stated: bool
     has_confirmed_cause: bool
@@ -120,9 +125,4 @@ class ReportFacts:
     worst_states: Mapping[str, State] = field(default_factory=dict)
     trigger: Statement | None = None
     shifts: tuple[Shift, ...] = ()
-    replicas: tuple[Mapping[str, Any], ...] = ()
-
-    @property
-    def written(self) -> Mapping[str, Any]:
-        """The operator's details and timeline edits; empty if there are none."""
-        return self.ranking.get("written") or {}
+    replicas: tuple[Replica, ...] = ()

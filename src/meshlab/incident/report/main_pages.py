@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import re
 import textwrap
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from meshlab.base.reporting.blocks import (
     Block,
@@ -33,6 +33,7 @@ from meshlab.incident.report.log_lines import format_log_line
 from meshlab.incident.report.page_limit import count_fitting, estimate_lines
 from meshlab.incident.report.response import tabulate_response
 from meshlab.incident.report.timeline import IncidentTimeline, format_time_range
+from meshlab.incident.summary.causes import Cause
 
 OVERVIEW = "overview"
 """The name of the one figure."""
@@ -71,9 +72,9 @@ def build_main_pages(facts: ReportFacts, timeline: IncidentTimeline, heading_lin
     """Return as much of each section as fits below a title of this height, and the rest."""
     prose: dict[str, list[Paragraph]] = {
         "summary": list(_summarize(facts)),
-        "impact": [*facts.impact, *_quote_detail(facts, "impact")],
+        "impact": [*facts.impact, *_quote_detail(facts.written.impact)],
         "cause": list(_explain_cause(facts)),
-        "lessons": [*map(Statement, facts.written.get("lessons", ()))] or [Sentence("Not written yet.")],
+        "lessons": [*map(Statement, facts.written.lessons)] or [Sentence("Not written yet.")],
     }
     actions = _choose_actions(facts)
     heights = {anchor: list(map(_measure_paragraph, paragraphs)) for anchor, paragraphs in prose.items()}
@@ -123,8 +124,8 @@ def _split_paragraphs(text: str) -> list[Sentence]:
     return list(map(Sentence, paragraphs))
 
 
-def _quote_detail(facts: ReportFacts, name: str, label: str = "") -> list[Sentence]:
-    return _split_paragraphs(label + facts.written[name]) if facts.written.get(name) else []
+def _quote_detail(text: str, label: str = "") -> list[Sentence]:
+    return _split_paragraphs(label + text) if text else []
 
 
 def _measure_paragraph(block: Paragraph) -> float:
@@ -135,12 +136,12 @@ def _measure_paragraph(block: Paragraph) -> float:
 
 def _summarize(facts: ReportFacts) -> Iterator[Paragraph]:
     """Yield the headline unless it is the title, then when the impact was, and what the team wrote."""
-    headline = f"{facts.headline}." if facts.written.get("title") else ""
+    headline = f"{facts.headline}." if facts.written.title else ""
     if lead := f"{headline} {_describe_extent(facts)}".strip():
         yield Sentence(lead, lead=True)
-    yield from _quote_detail(facts, "trigger", "Trigger: ")
-    yield from _quote_detail(facts, "resolution", "Resolution: ")
-    trigger = [facts.trigger] if facts.trigger and not facts.written.get("trigger") else []
+    yield from _quote_detail(facts.written.trigger, "Trigger: ")
+    yield from _quote_detail(facts.written.resolution, "Resolution: ")
+    trigger = [facts.trigger] if facts.trigger and not facts.written.trigger else []
     yield from (*trigger, *facts.status)
 
 
@@ -204,26 +205,27 @@ def _explain_cause(facts: ReportFacts) -> Iterator[Paragraph]:
     ranking = facts.ranking
     confirmed = list_confirmed(ranking) if facts.has_confirmed_cause else []
     for cause in confirmed:
-        yield from _split_paragraphs(f"Confirmed by the team: {cause['name'].removesuffix('.')}.")
-        assumptions = (reason for reason in cause["confidence_evidence"] if reason.startswith(ASSUMED_FAULT))
+        yield from _split_paragraphs(f"Confirmed by the team: {cause.name.removesuffix('.')}.")
+        assumptions = (reason for reason in cause.confidence_evidence if reason.startswith(ASSUMED_FAULT))
         yield from (Statement(to_sentence(reason)) for reason in assumptions)
     if not confirmed:
         yield Sentence(facts.conclusion)
     yield from facts.cause_notes
-    if rejected := ranking.get("rejected"):
-        yield Statement(f"Ruled out by the team: {'; '.join(cause['name'] for cause in rejected)}.")
-    for cause in confirmed or ranking["causes"][:1]:
+    if rejected := facts.rejected:
+        yield Statement(f"Ruled out by the team: {'; '.join(cause.name for cause in rejected)}.")
+    for cause in confirmed or ranking.causes[:1]:
         yield from _show_evidence(cause)
 
 
-def _show_evidence(cause: Mapping[str, Any]) -> Iterator[Paragraph]:
+def _show_evidence(cause: Cause) -> Iterator[Paragraph]:
     """Yield the failing object that a cause concerns, and its lines."""
-    if cause.get("objects"):
-        yield Statement(f"Lowest failing object: {summarize_names(cause['objects'], 3)}.")
-    if missing := sum(line["line"] is None for line in cause["for"] if "at" in line):
+    if cause.objects:
+        yield Statement(f"Lowest failing object: {summarize_names(cause.objects, 3)}.")
+    is_saved = cause.evidence_chosen or not cause.findings
+    if is_saved and (missing := sum(line.line is None for line in cause.supporting)):
         yield Statement(f"No longer in the logs, and quoted as saved: {format_count(missing, 'line')}.")
-    if cause.get("evidence_chosen"):
-        yield from (Code(format_log_line(line["raw"]), (content.citation(line),)) for line in cause["for"])
+    if cause.evidence_chosen:
+        yield from (Code(format_log_line(line.raw), (line.location,)) for line in cause.supporting)
     else:
         for quote in content.quotes(cause)[:MAX_QUOTES]:
             yield Code(shorten_text(quote.text, MAX_QUOTE_LENGTH), (quote.place,))
@@ -231,7 +233,7 @@ def _show_evidence(cause: Mapping[str, Any]) -> Iterator[Paragraph]:
 
 def _choose_actions(facts: ReportFacts) -> list[Action]:
     """Return the best design change, the team's actions, and without those a few suggestions; the last may not fit."""
-    first = [action for action in facts.actions if action.text in facts.written.get("first_actions", ())]
+    first = [action for action in facts.actions if action.text in facts.written.first_actions]
     follow_ups = [action for action in facts.actions if action.kind == "follow-up"]
     replayed = [action for action in facts.actions if COUNTERFACTUALS in action.evidence]
     # The advice for a ranked cause need not fit the incident that the team stated.
@@ -258,7 +260,7 @@ def _format_action(action: Action) -> str:
 
 
 def _get_owner(action: Action, facts: ReportFacts) -> str:
-    return str(facts.written.get("owners", {}).get(action.text, UNASSIGNED))
+    return str(facts.written.owners.get(action.text, UNASSIGNED))
 
 
 def _measure_action(action: Action, facts: ReportFacts) -> float:

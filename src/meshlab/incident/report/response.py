@@ -38,21 +38,21 @@ def find_response(facts: ReportFacts, timeline: Sequence[Milestone]) -> Response
     earliest = began.time - EARLY_WARNING_S if began else facts.clock.start
     later = [entry for entry in timeline if entry.time >= earliest]
     detected = (
-        _get_stated(facts, "detected", "the stated detection")
+        _get_stated(facts.written.detected, "the stated detection")
         or _find_first(_select(later, DETECTION), "the first alert")
         or _find_first(_search_notes(later, _DETECTION_PATTERN), "the first note of a page")
     )
     later = [entry for entry in later if detected is None or entry.time >= detected.time]
     responded = (
-        _get_stated(facts, "responded", "the stated response")
+        _get_stated(facts.written.responded, "the stated response")
         or _find_first(_select(later, RESPONSE), "the acknowledgement")
         or _find_first(_search_notes(later, _RESPONSE_PATTERN), "the first note of a response")
     )
     return Response(began, detected, responded, facts.impact_end)
 
 
-def _get_stated(facts: ReportFacts, key: str, text: str) -> Milestone | None:
-    return Milestone(seconds(facts.written[key]), WRITTEN, text) if facts.written.get(key) else None
+def _get_stated(time: str | None, text: str) -> Milestone | None:
+    return Milestone(seconds(time), WRITTEN, text) if time else None
 
 
 def _select(timeline: Sequence[Milestone], label: str) -> list[Milestone]:

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from meshlab.incident.clocks.zones import get_tzinfo
-from meshlab.incident.episodes.scope import Summary, selected
 from meshlab.incident.impact.service import format_duration
+from meshlab.incident.summary.records import Summary
 
 MAX_SPAN_WITH_SECONDS_S = 20 * 60
 
@@ -23,8 +23,8 @@ class TeamClock:
     @classmethod
     def from_summary(cls, summary: Summary, start: float, end: float) -> TeamClock:
         """Return the clock of the statement, or else UTC."""
-        statement = selected(summary).get("statement", {})
-        return cls(statement.get("timezone") or statement.get("utc_offset", ""), start, end)
+        statement = summary.selected.statement
+        return cls((statement.timezone or statement.utc_offset) if statement else "", start, end)
 
     @property
     def has_seconds(self) -> bool:

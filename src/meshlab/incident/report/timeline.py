@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import chain, zip_longest
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
@@ -24,10 +24,10 @@ from meshlab.incident.report.facts import (
     Milestone,
     ReportFacts,
 )
-from meshlab.incident.report.from_logs.content import citation
 from meshlab.incident.report.from_logs.summary import CONTEXT_S, list_confirmed, seconds
 from meshlab.incident.report.response import Response, find_response
 from meshlab.incident.report.team_clock import TeamClock
+from meshlab.incident.summary.written import ChosenEvent
 
 MIN_ENTRIES, MAX_ENTRIES = 7, 12
 """Without the author's choice, minor entries fill the timeline up to the first number, and major ones to the second."""
@@ -61,10 +61,10 @@ def build_timeline(facts: ReportFacts) -> IncidentTimeline:
     response = find_response(facts, sorted(entries, key=lambda entry: entry.time))
     chosen: list[Milestone] = []
     unmatched = []
-    for choice in facts.written.get("timeline", ()):
+    for choice in facts.written.timeline:
         matches = _match_choice(choice, entries)
         if not matches:
-            unmatched.append(choice["text"] or facts.clock.format_time(seconds(choice["at"])))
+            unmatched.append(choice.text or facts.clock.format_time(seconds(choice.at)))
         chosen += matches
     chosen.sort(key=lambda entry: entry.time)
     entries = sorted(
@@ -91,7 +91,7 @@ def _list_entries(facts: ReportFacts) -> list[Milestone]:
     if facts.onset is not None and all(abs(entry.time - facts.onset) >= 1 for entry in entries):
         entries.append(Milestone(facts.onset, "Onset", "the first symptom"))
     listed = {(entry.time, entry.text) for entry in entries}
-    added = ((seconds(event["at"]), event["text"]) for event in facts.written.get("added_events", ()))
+    added = ((seconds(event.at), event.text) for event in facts.written.added_events)
     entries += [Milestone(time, WRITTEN, text) for time, text in added if (time, text) not in listed]
     plain = (
         entry._replace(text=to_plain_message(entry.text), stored_text=entry.text)
@@ -102,19 +102,19 @@ def _list_entries(facts: ReportFacts) -> list[Milestone]:
     return [entry for entry in plain if entry.text]
 
 
-def _match_choice(choice: Mapping[str, Any], entries: Sequence[Milestone]) -> list[Milestone]:
+def _match_choice(choice: ChosenEvent, entries: Sequence[Milestone]) -> list[Milestone]:
     """Return the entries of a minute, or the first with some words. A time with other words is a new entry."""
-    at, words = seconds(choice["at"]), choice["text"].casefold()
+    at, words = seconds(choice.at), choice.text.casefold()
     if not words:
         return [entry for entry in entries if 0 <= entry.time - at < (1 if at % 60 else 60)]
     matches = [entry for entry in entries if words in entry.text.casefold()]
-    if not choice["at"]:
+    if not choice.at:
         return sorted(matches, key=lambda entry: entry.time)[:1]
     near = sorted(
         (entry for entry in matches if abs(entry.time - at) < SAME_EVENT_S),
         key=lambda entry: abs(entry.time - at),
     )
-    return near[:1] or [Milestone(at, WRITTEN, choice["text"])]
+    return near[:1] or [Milestone(at, WRITTEN, choice.text)]
 
 
 def _choose_entries(entries: Sequence[Milestone], response: Response, facts: ReportFacts) -> list[Milestone]:
@@ -153,7 +153,7 @@ def _choose_entries(entries: Sequence[Milestone], response: Response, facts: Rep
 
 def _merge_simultaneous(milestones: Sequence[Milestone], facts: ReportFacts) -> list[Milestone]:
     """Return the milestones with one entry for an alert or outage that several services had at the same time."""
-    removed = {event["text"] for event in facts.written.get("removed_events", ())}
+    removed = {event.text for event in facts.written.removed_events}
 
     def get_key(milestone: Milestone) -> object:
         match = _SUBJECT_PATTERN.fullmatch(milestone.text)
@@ -174,9 +174,9 @@ def _merge_simultaneous(milestones: Sequence[Milestone], facts: ReportFacts) -> 
 
 def _is_removed(milestone: Milestone, milestones: Sequence[Milestone], facts: ReportFacts) -> bool:
     """Of the entries that have the text of a removed one, only the nearest in time is meant."""
-    for event in facts.written.get("removed_events", ()):
-        if event["text"] == milestone.key:
-            at = seconds(event["at"])
+    for event in facts.written.removed_events:
+        if event.text == milestone.key:
+            at = seconds(event.at)
             distances_s = [abs(other.time - at) for other in milestones if other.key == milestone.key]
             if abs(milestone.time - at) <= min(SAME_EVENT_S, *distances_s):
                 return True
@@ -203,9 +203,9 @@ def list_dated_changes(findings: Sequence[IncidentFinding]) -> list[tuple[float,
 
 def _list_chosen_evidence(facts: ReportFacts) -> Iterator[Milestone]:
     for cause in list_confirmed(facts.ranking):
-        for line in cause["for"] if cause["evidence_chosen"] else ():
-            if line["at"]:
-                yield Milestone(seconds(line["at"]), "Evidence", line["text"], (citation(line),))
+        for line in cause.supporting if cause.evidence_chosen else ():
+            if line.at:
+                yield Milestone(seconds(line.at), "Evidence", line.text, (line.location,))
 
 
 def _list_changes(incident: Incident, onset: float) -> list[Milestone]:

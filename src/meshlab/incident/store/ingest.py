@@ -336,16 +336,8 @@ def summarize_ingest(
         "unread": [{"path": skipped.name, "why": skipped.reason} for skipped in ingested.not_read],
         "clocks": ingested.clocks,
         "contradictions": list(ingested.contradictions),
-        "clock_warnings": list(ingested.zone_warnings),
         "components": components,
         "from": format_rfc3339(earliest),
         "to": format_rfc3339(latest),
         **({"cut": True} if is_clipped else {}),
     }
-
-
-def list_fruitless_files(summary: Mapping[str, Any]) -> list[str]:
-    """Return the files of a summary that have text, but no line in a known format and none that a finding cites."""
-    cited = {place.rpartition(":")[0] for finding in summary["findings"] for place in finding["proof"]}
-    unparsed = (file["path"] for file in summary["files"] if file["not_understood"] and not file["rows"])
-    return [path for path in unparsed if path not in cited]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.report.from_logs.content import episode_line
-from meshlab.incident.report.from_logs.summary import Summary
+from meshlab.incident.summary.records import Summary
 from meshlab.views.diagnosis import render_diagnosis
 from meshlab.views.panels.components.panel import Panel, set_if_changed, synchronized
 
@@ -36,10 +36,10 @@ class EpisodePanel(Panel):
 
         summary = self._summary
         picker = widgets.Dropdown(
-            options=[(episode_line(summary, index), index) for index in range(len(summary["episodes"]))],
-            value=summary["episode"],
+            options=[(episode_line(summary, index), index) for index in range(len(summary.episodes))],
+            value=summary.episode,
             description="episode",
-            disabled=not summary["episodes"],
+            disabled=not summary.episodes,
             layout=widgets.Layout(width="98%"),
         )
         picker.observe(lambda change: self._select_episode(change["new"]), names="value")
@@ -56,4 +56,4 @@ class EpisodePanel(Panel):
         set_if_changed(self._diagnosis, self.html())
 
     def __repr__(self) -> str:
-        return f"EpisodePanel: {self._summary['headline']}"
+        return f"EpisodePanel: {self._summary.headline}"

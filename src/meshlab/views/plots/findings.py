@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.base.units import humanize_duration
+from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.report.from_logs.lanes import Axis
 from meshlab.incident.report.from_logs.summary import brief, seconds
-from meshlab.model import State
 from meshlab.views.plots.lanes import TICK_INTERVALS_S
 from meshlab.views.plots.time_axis import get_or_create_axes
 from meshlab.views.style import GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR, get_state_style
@@ -34,7 +34,7 @@ _TICK_SPACING = 0.11
 
 
 def plot_findings(
-    findings: Mapping[int, Mapping[str, Any]],
+    findings: Mapping[int, IncidentFinding],
     activity: Mapping[str, Any],
     *,
     within: tuple[float, float] = (-math.inf, math.inf),
@@ -46,7 +46,7 @@ def plot_findings(
     Parameters
     ----------
     findings
-        `Finding.to_dict` of each finding, by number.
+        The findings by number.
     activity
         The log viewer's data, including record counts by time, component and severity.
     within
@@ -54,13 +54,14 @@ def plot_findings(
     highlight
         The numbers of findings that are always drawn, in bold.
     """
-    dated_numbers = [number for number, finding in findings.items() if finding["began"]]
-    ranked_numbers = sorted(dated_numbers, key=lambda n: (n not in highlight, not findings[n]["state"]))
+    dated_numbers = [number for number, finding in findings.items() if finding.began]
+    ranked_numbers = sorted(dated_numbers, key=lambda n: (n not in highlight, not findings[n].state))
     shown_findings = {
-        n: findings[n] for n in sorted(ranked_numbers[:MAX_FINDINGS], key=lambda n: findings[n]["began"])
+        n: findings[n]
+        for n in sorted(ranked_numbers[:MAX_FINDINGS], key=lambda n: seconds(findings[n].began))
     }
     components = activity.get("parts", [])
-    labels = [f"{number}. {brief(finding['text'])}" for number, finding in shown_findings.items()]
+    labels = [f"{number}. {brief(finding.text)}" for number, finding in shown_findings.items()]
     labels += [f"{name} logs" for name in components[:MAX_COMPONENTS]]
     figure, axes = get_or_create_axes(ax, (11.0, 1.7 + 0.26 * max(len(labels), 2)))
     axes.set_title(
@@ -71,10 +72,10 @@ def plot_findings(
         axes.set_axis_off()
         return figure
     finding_times = [
-        seconds(finding[end])
+        seconds(time)
         for finding in shown_findings.values()
-        for end in ("began", "ended")
-        if finding[end]
+        for time in (finding.began, finding.ended)
+        if time
     ]
     range_start = max(activity["from"], within[0])
     range_end = min(activity["to"], within[1])
@@ -115,12 +116,10 @@ def plot_findings(
     return figure
 
 
-def _draw_finding(
-    axes: Axes, row: int, finding: Mapping[str, Any], time_axis: Axis, range_end: float
-) -> None:
-    start = time_axis(seconds(finding["began"]))
-    end = max(start, time_axis(seconds(finding["ended"]) if finding["ended"] else range_end))
-    style = get_state_style(State(finding["state"]) if finding["state"] else None)
+def _draw_finding(axes: Axes, row: int, finding: IncidentFinding, time_axis: Axis, range_end: float) -> None:
+    start = time_axis(seconds(finding.began))
+    end = max(start, time_axis(seconds(finding.ended) if finding.ended else range_end))
+    style = get_state_style(finding.state)
     axes.axhline(row, color=GRID_COLOUR, lw=0.4, ls=":", zorder=0)
     axes.barh(
         row,
@@ -131,9 +130,9 @@ def _draw_finding(
         hatch=style.hatch,
         ec=MUTED_COLOUR,
         lw=0.6,
-        label=finding["state"],
+        label=finding.state,
     )
-    if not finding["ended"]:
+    if not finding.ended:
         axes.plot(end + 0.01, row, ">", color=TEXT_COLOUR, ms=5, label="no end logged", clip_on=False)
     elif end - start < 0.005:  # too narrow to see as a bar
         axes.plot(start, row, "o", mfc=style.colour, mec=TEXT_COLOUR, ms=6)

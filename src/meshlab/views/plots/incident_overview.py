@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, NamedTuple
 from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.incident.clocks.zones import get_tzinfo
 from meshlab.incident.detect.chains.outages import FAULT_BY_STATE
-from meshlab.incident.detect.chains.replicas import read_intervals
 from meshlab.incident.detect.formatting import shorten_text
 from meshlab.incident.detect.interface import UNKNOWN_TIME
 from meshlab.incident.report.facts import ReportFacts
@@ -76,7 +75,7 @@ def _iter_observed(facts: ReportFacts) -> Iterator[_Bar]:
         for span in (span for span in service.failures if span.is_dated):
             kind = "some requests fail" if span.state.serving else "unavailable"
             yield _Bar(service.service, kind, span.start, span.end)
-    for state in read_intervals({"replicas": facts.replicas}):
+    for state in (interval for replica in facts.replicas for interval in replica.intervals):
         if state.is_dated and state.state in FAULT_BY_STATE:
             yield _Bar(state.replica, "replica out", state.start, state.end)
     if (epoch := impact.timeline.epoch) is None:

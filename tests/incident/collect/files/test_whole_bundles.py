@@ -15,6 +15,7 @@ from meshlab.incident.store.lines import read_original_lines
 from meshlab.incident.store.spans import estimate_capture_time, read_log_spans
 from meshlab.incident.store.store import ENTRIES_FILE, RESOLUTIONS_FILE
 from meshlab.incident.store.templates import build_templates
+from meshlab.incident.summary.evidence import CapturedState, CheckResult, RaftMembers
 
 BASE_TIME = datetime(2026, 5, 4, 10, tzinfo=UTC).timestamp()
 UUID = "4c4c4544-0000-4000-8000-0123456789ab"
@@ -347,8 +348,9 @@ def test_metric_descriptions_are_not_log_messages(tmp_path: Path) -> None:
 
 def test_a_voter_without_a_status_counts_in_the_total() -> None:
     from meshlab.incident.report.from_logs.content import state
+    from support.summaries import make_summary
 
-    capture = {"at": None, "checks": 2 * [{"kind": "etcd", "healthy": True}]}
-    members = [{"group": "etcd", "voters": ["a", "b", "c"], "learners": []}]
-    (totals,) = state({"from": None, "to": None, "capture": capture, "members": members})
+    checks = tuple(CheckResult("etcd", name, name, True, "", None, ()) for name in "ab")
+    members = (RaftMembers("etcd", ("a", "b", "c"), (), "", ()),)
+    (totals,) = state(make_summary(capture=CapturedState(checks=checks), members=members))
     assert totals.text.startswith("2/3 ")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_right
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import pairwise
@@ -92,13 +92,6 @@ class ReplicaHistory:
             "intervals": [interval.to_dict() for interval in self.intervals],
             "lag": [[round(time, 3), round(lag_s, 1)] for time, lag_s in points],
         }
-
-
-def read_intervals(summary: Mapping[str, Any]) -> list[StateInterval]:
-    """Return the states in a stored summary. That of an earlier release has none."""
-    return [
-        StateInterval.from_dict(one) for entry in summary.get("replicas", ()) for one in entry["intervals"]
-    ]
 
 
 def build_histories(

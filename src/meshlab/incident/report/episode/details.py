@@ -7,9 +7,9 @@ from dataclasses import replace
 
 from meshlab.base.reporting.blocks import Block, Code, Fact, Figure, Section, Statement, Table
 from meshlab.base.units import humanize_duration
-from meshlab.incident.detect.chains.replicas import read_intervals
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.detect.formatting import format_count, join_names, summarize_names
+from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.impact.assessment import list_unread_files
 from meshlab.incident.impact.chains import map_services
 from meshlab.incident.impact.service import Impact
@@ -27,7 +27,6 @@ from meshlab.incident.report.from_logs.content import Entry, limited
 from meshlab.incident.report.from_logs.lanes import Lane
 from meshlab.incident.report.from_logs.replicas import format_time, list_outages
 from meshlab.incident.report.from_logs.summary import (
-    Summary,
     Times,
     clock_lines,
     lasted,
@@ -42,6 +41,8 @@ from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.incident.store.store import ENTRIES_FILE
 from meshlab.incident.store.topology import collect_assumptions
+from meshlab.incident.summary.evidence import Replica
+from meshlab.incident.summary.records import Summary
 
 MAX_ENTRIES = 15
 _TIMELINE = Figure(
@@ -62,14 +63,14 @@ def list_detail_sections(
     times = Times(summary)
     findings = numbered(summary)
     causes = content.causes(summary)
-    is_cause_open = not list_confirmed(summary["ranking"])
+    is_cause_open = not list_confirmed(summary.ranking)
     lists = {
         "Other candidate causes": causes[1:] if is_cause_open else [],
         "Unusual messages": content.messages(summary, shown=causes),
         "Changes": [
             *describe_trigger(summary),
             *content.limited(describe_changes(summary), 20),
-            *map(content.Entry, summary.get("history_notes", ())),
+            *map(content.Entry, summary.history_notes),
         ],
         "Recent messages outside this episode": content.recent(summary, causes),
         "Other episodes": content.other_episodes(summary),
@@ -104,19 +105,17 @@ def list_detail_sections(
     )
 
 
-def select_plotted_replicas(summary: Summary) -> tuple[Summary, ...]:
+def select_plotted_replicas(summary: Summary) -> tuple[Replica, ...]:
     """Return the replicas of the chains that had an outage, those that were out first."""
     outages = [outage.states[0] for outage in list_outages(summary)]
     services = map_services(summary)
     chains = {(services[interval.workload], outages[0].is_dated) for interval in outages}
     replicas = (
         replica
-        for replica in summary.get("replicas", ())
-        if (services[replica["workload"]], replica["intervals"][0]["is_dated"]) in chains
+        for replica in summary.replicas
+        if (services[replica.workload], replica.intervals[0].is_dated) in chains
     )
-    return tuple(
-        sorted(replicas, key=lambda replica: all(replica["replica"] != out.replica for out in outages))
-    )
+    return tuple(sorted(replicas, key=lambda replica: all(replica.replica != out.replica for out in outages)))
 
 
 def _describe_counterfactuals(simulation: CauseSimulation | NotSimulated) -> tuple[Block, ...]:
@@ -159,7 +158,8 @@ def _describe_replicas(summary: Summary) -> tuple[Block, ...]:
             str(interval.height or ""),
             interval.evidence[:1],
         )
-        for interval in read_intervals({"replicas": select_plotted_replicas(summary)})
+        for replica in select_plotted_replicas(summary)
+        for interval in replica.intervals
     )
     caption = "Only a replica that follows its chain serves current data."
     table = build_table(caption, ("replica", "state", "from", "duration", "last height"), rows)
@@ -193,26 +193,26 @@ def convert_entries(entries: Iterable[Entry]) -> tuple[Block, ...]:
     return tuple(blocks)
 
 
-def _list_findings(findings: Mapping[int, Summary], times: Times, *, changes: bool) -> tuple[Fact, ...]:
+def _list_findings(
+    findings: Mapping[int, IncidentFinding], times: Times, *, changes: bool
+) -> tuple[Fact, ...]:
     facts = []
     for number, finding in findings.items():
-        if (finding["component"] == CHANGES_COMPONENT) == changes:
+        if (finding.component == CHANGES_COMPONENT) == changes:
             head = (
                 times.since(finding) or "time unknown",
                 lasted(finding),
-                "" if changes else finding["component"],
-                finding["state"],
+                "" if changes else finding.component,
+                finding.state,
             )
-            facts.append(
-                Fact(number, " · ".join(filter(None, head)), finding["text"], tuple(finding["proof"]))
-            )
+            facts.append(Fact(number, " · ".join(filter(None, head)), finding.text, tuple(finding.proof)))
     return tuple(facts)
 
 
 def _tabulate_other_findings(summary: Summary, times: Times) -> tuple[Table, ...]:
     shown = numbered(summary)
     others = {
-        user_number: summary["findings"][index]
+        user_number: summary.findings[index]
         for index, user_number in numbers(summary).items()
         if user_number not in shown
     }
@@ -220,7 +220,7 @@ def _tabulate_other_findings(summary: Summary, times: Times) -> tuple[Table, ...
         "Findings of other episodes, of successful boots and of the background.",
         ("finding", "time", "description"),
         [
-            (str(number), times.since(finding), finding["text"], finding["proof"][:1])
+            (str(number), times.since(finding), finding.text, finding.proof[:1])
             for number, finding in others.items()
         ],
     )
@@ -250,43 +250,43 @@ def _describe_cluster(incident: Incident, *, has_diagram: bool) -> Iterator[Sect
 
 def _list_limits(incident: Incident, summary: Summary) -> tuple[Statement, ...]:
     """Return the missing evidence that the list of files does not name, and the limits of a recording."""
-    unread = {f"{file['path']} {file['why']}" for file in summary["unread"]}
+    unread = {f"{file.path} {file.why}" for file in summary.unread}
     missing = (f"not collected: {source}" for source in incident.not_collected if source not in unread)
     notes = incident.timeline.notes if incident.samples else ()
     return tuple(Statement(to_sentence(note)) for note in (*missing, *notes))
 
 
 def _describe_clocks(summary: Summary) -> tuple[Block, ...]:
-    clocks = sorted(summary["clocks"], key=lambda item: (not list(clock_lines([item])), item["clock"]))
-    rows = [(item["clock"], offset(item), f"{item['how']}: {item['why']}") for item in clocks]
+    clocks = sorted(summary.clocks, key=lambda item: (not list(clock_lines([item])), item.clock))
+    rows = [(item.clock, offset(item), f"{item.how}: {item.why}") for item in clocks]
     return (
         *build_table(
             "Times in this report are corrected for these offsets.", ("clock", "offset", "basis"), rows
         ),
-        *(Statement(f"{item}.") for item in summary.get("contradictions", ())[:MAX_ROWS]),
+        *(Statement(f"{item}.") for item in summary.contradictions[:MAX_ROWS]),
     )
 
 
 def _describe_files(summary: Summary, impacts: Sequence[Impact]) -> Iterator[Block]:
-    unparsed = {file["path"]: file["not_understood"] for file in summary["files"]}
-    if summary["silent"]:
-        yield Statement(f"No timestamped log records for {join_names(summary['silent'])}.")
+    unparsed = {file.path: file.not_understood for file in summary.files}
+    if summary.silent:
+        yield Statement(f"No timestamped log records for {join_names(summary.silent)}.")
     yield from (
-        Statement(f"Skipped or incomplete: {file['path']} {file['why']}.")
+        Statement(f"Skipped or incomplete: {file.path} {file.why}.")
         for file in list_unread_files(summary, impacts)
     )
-    for path, lines in summary["not_understood"].items():
+    for path, lines in summary.not_understood.items():
         yield Statement(
             f"{path}: {format_count(unparsed[path], 'line')} unparsed",
             tuple(f"{path}:{line}" for line in lines),
         )
     rows = [
         (
-            file["path"],
-            ", ".join(file["formats"]),
-            f"{file['lines'] - file['blank']:,}",
-            f"{file['not_understood']:,}",
+            file.path,
+            ", ".join(file.formats),
+            f"{file.lines - file.blank:,}",
+            f"{file.not_understood:,}",
         )
-        for file in summary["files"]
+        for file in summary.files
     ]
     yield from build_table("Blank lines are not counted.", ("file", "format", "lines", "unparsed"), rows)

@@ -43,7 +43,6 @@ from meshlab.incident.report.from_logs.content import shifts
 from meshlab.incident.report.from_logs.lanes import build_lanes
 from meshlab.incident.report.from_logs.replicas import list_outages
 from meshlab.incident.report.from_logs.summary import (
-    Summary,
     Times,
     covered,
     format_error_suffix,
@@ -53,12 +52,12 @@ from meshlab.incident.report.from_logs.summary import (
     period,
     read,
     seconds,
-    selected,
 )
 from meshlab.incident.report.headline import describe_impact
 from meshlab.incident.report.savings import list_preventive_actions
 from meshlab.incident.report.team_clock import TeamClock
 from meshlab.incident.store.events import format_rfc3339
+from meshlab.incident.summary.records import Summary
 from meshlab.model.chains.states import ReplicaState
 from meshlab.simulate.scenario.kinds.interface import format_target
 from meshlab.simulate.scenario.scenario import Fault
@@ -86,24 +85,22 @@ def collect_facts(
     milestones = list_milestones(incident, summary, impacts)
     replayed = simulation if isinstance(simulation, CauseSimulation) else None
     faults: Sequence[Fault] = ()
-    if selected(summary).get("statement", {}).get("faults"):
+    if (statement := summary.selected.statement) and statement.faults:
         setup = build_setup(incident, summary)
         faults = setup.scenario.faults
         milestones += tuple(list_stated_milestones(setup))
     onset = find_onset(summary, milestones)
-    is_stated = "statement" in selected(summary)
+    is_stated = statement is not None
     trigger = get_trigger(summary)
     impact_start = find_impact_start(impacts)
     clock = _make_clock(summary, milestones, onset)
     return ReportFacts(
         incident=episode,
-        name=incident.topology.name if is_stated or has_spec(incident) else summary["name"],
+        name=incident.topology.name if is_stated or has_spec(incident) else summary.name,
         subtitle=_describe_evidence(incident, summary),
-        ranking={
-            **summary["ranking"],
-            "rejected": selected(summary).get("rejected", []),
-            "written": selected(summary).get("written"),
-        },
+        ranking=summary.ranking,
+        rejected=summary.selected.rejected,
+        written=summary.selected.written,
         headline=_make_headline(incident, summary, impacts, faults),
         is_stated=is_stated,
         has_confirmed_cause=has_stated_cause(summary),
@@ -134,8 +131,8 @@ def collect_facts(
         shifts=tuple(shifts(summary)),
         worst_states=find_worst_states(episode),
         trigger=Statement(
-            f"Likely trigger: {trigger['text']}. {trigger.get('undo_note', '')}".strip(),
-            tuple(trigger["proof"]),
+            f"Likely trigger: {trigger.text}. {trigger.undo_note}".strip(),
+            tuple(trigger.proof),
         )
         if trigger
         else None,
@@ -149,17 +146,15 @@ def list_actions(
 ) -> tuple[Action, ...]:
     """Return the advice for the first cause, then the changes that saved most of the loss in its replay."""
     trigger = get_trigger(summary)
-    written = selected(summary).get("written", {})
+    written = summary.selected.written
     undo = []
-    if trigger.get("undo") and not (
-        selected(summary)["resolved"] or written.get("trigger") or written.get("resolution")
-    ):
-        text = f"undo the {trigger['action']} of {trigger['object']}"
-        undo = [Action("now", text, "it is the likely trigger", tuple(trigger["proof"]), (trigger["undo"],))]
-    advice = list_advice_actions(summary["ranking"], is_resolved=bool(selected(summary).get("resolved")))
+    if trigger and trigger.undo and not (summary.selected.resolved or written.trigger or written.resolution):
+        text = f"undo the {trigger.action} of {trigger.object}"
+        undo = [Action("now", text, "it is the likely trigger", tuple(trigger.proof), (trigger.undo,))]
+    advice = list_advice_actions(summary.ranking, is_resolved=bool(summary.selected.resolved))
     preventive = list_preventive_actions(simulation.tried or ())
     if list_outages(summary):
-        faults = (FAULTS.get(cause["fault"]) for cause in summary["ranking"]["causes"][:1])
+        faults = (FAULTS.get(cause.fault) for cause in summary.ranking.causes[:1])
         preventive += [
             Action("prevent", fault.advice.prevent) for fault in faults if fault and fault.advice.prevent
         ]
@@ -170,10 +165,8 @@ def _describe_evidence(incident: Incident, summary: Summary) -> str:
     """Return the period and the size of the evidence, and the name of a recording unless it is its folder's."""
     is_named = incident.samples and (incident.folder is None or incident.name != incident.folder.name)
     parts = (
-        f"Evidence: {covered(summary)}"
-        if summary["files"] or incident.samples
-        else "From the statement alone",
-        read(summary) if summary["files"] else "",
+        f"Evidence: {covered(summary)}" if summary.files or incident.samples else "From the statement alone",
+        read(summary) if summary.files else "",
         incident.name if is_named else "",
     )
     return " · ".join(filter(None, parts))
@@ -181,27 +174,27 @@ def _describe_evidence(incident: Incident, summary: Summary) -> str:
 
 def _conclude(summary: Summary) -> str:
     """Return the stated faults, or else the first cause in a sentence that includes how certain it is."""
-    if not selected(summary) and (alert := summary.get("alert")):
+    if summary.episode is None and (alert := summary.alert):
         return f"The cause of the alert {alert['name']} is unknown."
-    if not selected(summary):
+    if summary.episode is None:
         return f"{describe_without_episode(summary)} A fault that logs no warning or error is not ruled out."
-    if not summary["ranking"]["causes"]:
+    if not summary.ranking.causes:
         return "The cause is unknown."
-    cause = summary["ranking"]["causes"][0]
-    if list_confirmed(summary["ranking"]):
-        return f"Stated faults: {cause['name']}. Their cause is not written yet."
-    if cause["role"] == "symptom":
-        return f"The cause is unknown. Main symptom: {cause['name']}."
-    name = cause["name"] + format_error_suffix(cause)
-    return f"Most likely cause, not confirmed: {name} ({cause['confidence']} confidence)."
+    cause = summary.ranking.causes[0]
+    if list_confirmed(summary.ranking):
+        return f"Stated faults: {cause.name}. Their cause is not written yet."
+    if cause.role == "symptom":
+        return f"The cause is unknown. Main symptom: {cause.name}."
+    name = cause.name + format_error_suffix(cause)
+    return f"Most likely cause, not confirmed: {name} ({cause.confidence} confidence)."
 
 
 def _make_clock(summary: Summary, milestones: Sequence[Milestone], onset: float | None) -> TeamClock:
     """Return the team's clock over the stated period, or else from the first to the last event."""
-    if "statement" in selected(summary):
+    if summary.selected.statement:
         return TeamClock.from_summary(summary, *period(summary))
     times = [milestone.time for milestone in milestones if milestone.label != WRITTEN]
-    start = min(times, default=seconds(summary["from"])) if onset is None else onset
+    start = min(times, default=seconds(summary.start)) if onset is None else onset
     return TeamClock.from_summary(summary, start, max([start, *times]))
 
 
@@ -219,7 +212,7 @@ def _make_headline(
 
 
 def _describe_no_outage(summary: Summary, impacts: Sequence[Impact]) -> str:
-    if not summary["files"] and not summary.get("watched"):
+    if not summary.files and not summary.watched:
         return "The impact was not measured"
     if impacts and all(impact.verdict == "served" for impact in impacts):
         return "All services were available throughout"
@@ -231,52 +224,49 @@ def _describe_no_outage(summary: Summary, impacts: Sequence[Impact]) -> str:
 def _describe_reason(summary: Summary, faults: Sequence[Fault]) -> str:
     """Return the first sentence of the cause that a person gave, or else the stated faults. A ranking is no reason."""
     if has_stated_cause(summary):
-        names = join_names(cause["name"] for cause in list_confirmed(summary["ranking"]))
+        names = join_names(cause.name for cause in list_confirmed(summary.ranking))
         sentence = re.split(r"(?<=[.!?])\s+(?=[A-Z])", names)[0].removesuffix(".")
         return sentence[0].lower() + sentence[1:] if _DETERMINER_PATTERN.match(sentence) else sentence
     if any(fault.kind != "fail" for fault in faults):
         return f"as stated, {describe_together(faults)}"
     if faults:
         return f"{join_names(dict.fromkeys(map(format_target, faults)))} failed"
-    if not (causes := summary["ranking"]["causes"]):
+    if not (causes := summary.ranking.causes):
         return ""
-    return "the cause is unknown" if causes[0]["role"] == "symptom" else "the cause is not confirmed"
+    return "the cause is unknown" if causes[0].role == "symptom" else "the cause is not confirmed"
 
 
 def _describe_status(
     summary: Summary, onset: float | None, impact_start: Milestone | None
 ) -> Iterator[Statement]:
-    is_recorded = "watched" in summary
-    if (episode := selected(summary)) and (episode["from"] or not is_recorded):
+    is_recorded = summary.watched
+    episode = summary.selected
+    if summary.episode is not None and (episode.start or not is_recorded):
         ongoing = "Ongoing when the recording ended" if is_recorded else "Ongoing when the logs end"
-        outcome = {True: "Resolved", False: ongoing, None: "Outcome unknown"}[episode["resolved"]]
-        reason = f": {episode['resolution']}" if episode["resolution"] else ""
-        if episode["resolved"] is None and episode.get("written", {}).get("resolution"):
+        outcome = {True: "Resolved", False: ongoing, None: "Outcome unknown"}[episode.resolved]
+        reason = f": {episode.resolution}" if episode.resolution else ""
+        if episode.resolved is None and episode.written.resolution:
             outcome, reason = "The logs do not show the resolution", ""
         is_in_summary = onset is not None and impact_start and abs(impact_start.time - onset) < SAME_START_S
         began = "" if is_in_summary else _describe_period(summary, onset)
         yield Statement(f"{began} {outcome}{reason}.".strip())
-    capture = summary["capture"]
-    if state := " ".join(filter(None, (capture["summary"], capture.get("coverage", {}).get("summary")))):
+    capture = summary.capture
+    if state := " ".join(filter(None, (capture.summary, capture.coverage.summary))):
         yield Statement(f"At capture: {state}")
     yield from (Statement(warning.text) for warning in list_capture_warnings(summary)[:1])
-    if len(summary["episodes"]) > 1:
-        yield Statement(
-            f"This is episode {summary['episode'] + 1} of {len(summary['episodes'])} in these logs."
-        )
-    for description in summary.get("unapplied_edits", ()):
+    if summary.episode is not None and len(summary.episodes) > 1:
+        yield Statement(f"This is episode {summary.episode + 1} of {len(summary.episodes)} in these logs.")
+    for description in summary.unapplied_edits:
         yield Statement(f"Saved edits match no episode of these logs and were not applied ({description}).")
 
 
 def _describe_period(summary: Summary, onset: float | None) -> str:
-    episode = selected(summary)
+    episode = summary.selected
     if onset is None:
-        times = [cause["time_of_day"] for cause in episode["causes"][:1] if "time_of_day" in cause]
+        times = [cause.time_of_day for cause in episode.causes[:1] if cause.time_of_day]
         return f"The symptoms began at {times[0]} log time; the log has no dates." if times else ""
-    duration_s = round(seconds(episode["to"] or episode["from"]) - onset)
-    earlier = (
-        f", or earlier ({summarize_names(episode['truncated'], 1)} wrapped)" if episode["truncated"] else ""
-    )
+    duration_s = round(seconds(episode.end or episode.start) - onset)
+    earlier = f", or earlier ({summarize_names(episode.truncated, 1)} wrapped)" if episode.truncated else ""
     duration = f", and lasted at least {format_duration(duration_s)}" if duration_s else ""
     return f"The symptoms began at {Times(summary)(format_rfc3339(onset))} UTC{earlier}{duration}."
 
@@ -287,7 +277,7 @@ def _describe_impact(
     recording = incident.recorded_timeline
     indirect = find_indirect_outages(recording, incident.topology) if recording else []
     # The operator's description of the impact replaces the statements that it is unknown.
-    is_written = bool(selected(summary).get("written", {}).get("impact"))
+    is_written = bool(summary.selected.written.impact)
     known = [
         impact
         for impact in impacts
@@ -320,14 +310,14 @@ def _describe_impact(
             Statement(f"{outage.describe(summary, clock.format_time)}.", outage.states[0].evidence[:1])
             for outage in sorted(outages, key=lambda outage: outage.states[0].start)
         )
-    failing = [] if selected(summary).get("resolved") else list(_describe_failing_objects(summary))
+    failing = [] if summary.selected.resolved else list(_describe_failing_objects(summary))
     yield from failing
     if not outages and not any(impact.failures or impact.client_failures for impact in known):
         if failing and (errors := get_first_errors(summary)):
             for pod, error in list(errors.items())[:MAX_CONSEQUENCES]:
-                duration = humanize_duration(round(seconds(summary["capture"]["at"]) - seconds(error["at"])))
+                duration = humanize_duration(round(seconds(summary.capture.at) - seconds(error.at)))
                 text = f"{pod} logged errors during the last {duration} before capture."
-                yield Statement(text, (error["place"],))
+                yield Statement(text, (error.place,))
         elif is_written:
             return
         elif failing:
@@ -338,22 +328,20 @@ def _describe_impact(
 
 def _describe_failing_objects(summary: Summary) -> Iterator[Statement]:
     """Yield what was failing at capture, whatever its cause, and the workloads whose connections failed."""
-    episode = selected(summary).get("automatic") or selected(summary)
-    if selected(summary).get("failing") and (failing := summary["failing"]):
-        labels = [failure["object"] for failure in failing]
+    episode = summary.selected.automatic or summary.selected
+    if summary.selected.failing and (failing := summary.failing):
+        labels = [failure.object for failure in failing]
         yield Statement(f"Failing at capture: {summarize_names(labels, MAX_OBJECTS)}.")
-    elif checks := [check for check in summary["capture"]["checks"] if check["healthy"] is False]:
-        labels = [f"{check['kind']} {check['name']}" for check in checks]
+    elif checks := [check for check in summary.capture.checks if check.healthy is False]:
+        labels = [f"{check.kind} {check.name}" for check in checks]
         yield Statement(
-            f"Failing at capture: {summarize_names(labels, MAX_OBJECTS)}.", tuple(checks[0]["proof"][:1])
+            f"Failing at capture: {summarize_names(labels, MAX_OBJECTS)}.", tuple(checks[0].proof[:1])
         )
-    if clients := dict.fromkeys(
-        name for cause in episode.get("causes", ()) for name in cause.get("clients", ())
-    ):
+    if clients := dict.fromkeys(name for cause in episode.causes for name in cause.clients):
         yield Statement(f"Connections fail from: {summarize_names(list(clients), MAX_OBJECTS)}.")
 
 
 def _describe_cause(summary: Summary) -> Iterator[Statement]:
-    for cause in summary["ranking"]["causes"][:1]:
-        if consequences := cause.get("consequences"):
+    for cause in summary.ranking.causes[:1]:
+        if consequences := cause.consequences:
             yield Statement(f"Failing as a result: {summarize_names(consequences, MAX_CONSEQUENCES)}.")

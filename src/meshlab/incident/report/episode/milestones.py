@@ -26,17 +26,11 @@ from meshlab.incident.report.facts import (
 )
 from meshlab.incident.report.from_logs.changes import get_trigger
 from meshlab.incident.report.from_logs.replicas import list_outages
-from meshlab.incident.report.from_logs.summary import (
-    CONTEXT_S,
-    Summary,
-    brief,
-    format_error_suffix,
-    period,
-    seconds,
-    selected,
-)
+from meshlab.incident.report.from_logs.summary import CONTEXT_S, brief, format_error_suffix, period, seconds
 from meshlab.incident.report.response import EARLY_WARNING_S
 from meshlab.incident.report.timeline import MAX_EARLIER_CHANGES
+from meshlab.incident.summary.evidence import FirstError
+from meshlab.incident.summary.records import Summary
 from meshlab.model.chains.states import ReplicaState
 from meshlab.simulate.scenario.kinds.interface import format_target
 from meshlab.simulate.scenario.kinds.table import KINDS
@@ -63,10 +57,10 @@ def list_milestones(incident: Incident, summary: Summary, impacts: Sequence[Impa
     times = {milestone.time for milestone in outages}
     outages += [milestone for milestone in _list_replica_milestones(summary) if milestone.time not in times]
     symptoms = list(_list_symptoms(incident, summary))
-    alerts = filter(None, [summary.get("alert")])
+    alerts = filter(None, [summary.alert])
     recoveries = [milestone.time for milestone in outages if milestone.label == RECOVERY]
     recoveries += [outage.recovery.start for outage in list_outages(summary) if outage.recovery]
-    end = [] if "statement" in selected(summary) or "watched" in summary else _find_end(summary, recoveries)
+    end = [] if summary.selected.statement or summary.watched else _find_end(summary, recoveries)
     return (
         *symptoms[:1],
         *outages,
@@ -112,7 +106,7 @@ def find_impact_start(impacts: Sequence[Impact]) -> Milestone | None:
     """Return when a service first failed some requests."""
     starts = [(span.start, span.proof[:1]) for impact in impacts for span in impact.failures if span.is_dated]
     starts += [
-        (seconds(failure["from"]), tuple(failure["proof"][:1]))
+        (seconds(failure.start), tuple(failure.proof[:1]))
         for impact in impacts
         for failure in impact.client_failures
     ]
@@ -128,7 +122,7 @@ def find_impact_end(summary: Summary, impacts: Sequence[Impact]) -> Milestone | 
         (span.end, span.proof[-1:]) for impact in impacts for span in impact.failures[-1:] if span.is_dated
     ]
     ends += [
-        (seconds(failure["to"]), tuple(failure["proof"][-1:]))
+        (seconds(failure.end), tuple(failure.proof[-1:]))
         for impact in impacts
         for failure in impact.client_failures
     ]
@@ -142,15 +136,15 @@ def find_impact_end(summary: Summary, impacts: Sequence[Impact]) -> Milestone | 
             if state and state.is_dated
         ]
         return max(moments) if len(moments) == len(recoveries) else None
-    episode = selected(summary)
-    if "statement" not in episode and episode.get("resolved") and episode["to"]:
-        return Milestone(seconds(episode["to"]), "End", "the last symptom")
+    episode = summary.selected
+    if not episode.statement and episode.resolved and episode.end:
+        return Milestone(seconds(episode.end), "End", "the last symptom")
     return None
 
 
 def find_onset(summary: Summary, milestones: Sequence[Milestone]) -> float | None:
     """Return the Unix time at which the episode or its impact began, whichever is earlier."""
-    if "statement" in selected(summary):
+    if summary.selected.statement:
         return min(
             (
                 milestone.time
@@ -159,20 +153,20 @@ def find_onset(summary: Summary, milestones: Sequence[Milestone]) -> float | Non
             ),
             default=None,
         )
-    if not (start := seconds(selected(summary).get("from"))):
+    if not (start := seconds(summary.selected.start)):
         return None
     return min([start, *(milestone.time for milestone in milestones if milestone.label in (IMPACT, REPLICA))])
 
 
 def _list_entries(summary: Summary) -> Iterator[Milestone]:
     """Yield the alerts of the period, and the notes among the evidence that are near it."""
-    note_margin_s = STATED_NOTES_S if "statement" in selected(summary) else CONTEXT_S
-    for entry in summary.get("timeline_entries", ()):
-        start, end = period(summary, note_margin_s if entry["kind"] == "note" else BOOT_S)
-        if entry["kind"] == "alert":
+    note_margin_s = STATED_NOTES_S if summary.selected.statement else CONTEXT_S
+    for entry in summary.timeline_entries:
+        start, end = period(summary, note_margin_s if entry.kind == "note" else BOOT_S)
+        if entry.kind == "alert":
             start = period(summary, EARLY_WARNING_S)[0]
-        if start <= (time := seconds(entry["at"])) <= end:
-            yield Milestone(time, _ENTRY_LABELS[entry["kind"]], entry["text"], tuple(entry["proof"]))
+        if start <= (time := seconds(entry.at)) <= end:
+            yield Milestone(time, _ENTRY_LABELS[entry.kind], entry.text, tuple(entry.proof))
 
 
 def _list_acknowledgements(incident: Incident, summary: Summary) -> Iterator[Milestone]:
@@ -187,53 +181,47 @@ def _list_acknowledgements(incident: Incident, summary: Summary) -> Iterator[Mil
 
 def _list_history(summary: Summary) -> Iterator[Milestone]:
     """Yield the trigger and the changes nearest to the episode. Logged upgrades are findings, and listed as such."""
-    episode = selected(summary)
-    start, end = seconds(episode.get("from")), period(summary, 60.0)[1]
+    episode = summary.selected
+    start, end = seconds(episode.start), period(summary, 60.0)[1]
     changes = [
         change
-        for change in summary.get("history", ())
-        if start and change["action"] != "upgrade" and start - CONTEXT_S <= seconds(change["at"]) <= end
+        for change in summary.history
+        if start and change.action != "upgrade" and start - CONTEXT_S <= seconds(change.at) <= end
     ]
-    trigger = None if episode.get("written", {}).get("trigger") else get_trigger(summary)
-    changes.sort(key=lambda change: (change != trigger, abs(seconds(change["at"]) - start)))
+    trigger = None if episode.written.trigger else get_trigger(summary)
+    changes.sort(key=lambda change: (change != trigger, abs(seconds(change.at) - start)))
     for change in changes[: MAX_EARLIER_CHANGES + 1]:
-        time = seconds(change["at"])
+        time = seconds(change.at)
         label = "Change" if time <= start else "Later change"
-        yield Milestone(
-            time, "Trigger" if change == trigger else label, change["text"], tuple(change["proof"])
-        )
+        yield Milestone(time, "Trigger" if change == trigger else label, change.text, tuple(change.proof))
 
 
 def _list_failing(summary: Summary, symptoms: Sequence[Milestone]) -> Iterator[Milestone]:
     """Yield when each object that still fails at capture began to, unless a symptom of that time names it."""
     start, end = period(summary, CONTEXT_S)
-    for check in summary["capture"]["checks"] if selected(summary).get("failing") else ():
-        since = seconds(check["since"])
-        is_listed = any(
-            check["name"] in symptom.text and abs(symptom.time - since) < 1 for symptom in symptoms
-        )
-        if check["healthy"] is False and since and start <= since <= end and not is_listed:
-            text = f"{check['kind']} {check['name']}: {brief(check['status'])}"
-            yield Milestone(since, "Failing", text, tuple(check["proof"]))
+    for check in summary.capture.checks if summary.selected.failing else ():
+        since = seconds(check.since)
+        is_listed = any(check.name in symptom.text and abs(symptom.time - since) < 1 for symptom in symptoms)
+        if check.healthy is False and since and start <= since <= end and not is_listed:
+            text = f"{check.kind} {check.name}: {brief(check.status)}"
+            yield Milestone(since, "Failing", text, tuple(check.proof))
 
 
 def _list_symptoms(incident: Incident, summary: Summary) -> Iterator[Milestone]:
     """Yield the first cause's finding, then the first finding of each other fault in the episode, unless rejected."""
-    episode = selected(summary)
-    causes = summary["ranking"]["causes"][:1]
-    cause_indexes = [
-        index for cause in causes if cause["role"] != "symptom" for index in cause["findings"][:1]
-    ]
-    rejected = {index for cause in episode.get("rejected", ()) for index in cause["findings"]}
-    if episode.get("failing"):
+    episode = summary.selected
+    causes = summary.ranking.causes[:1]
+    cause_indexes = [index for cause in causes if cause.role != "symptom" for index in cause.findings[:1]]
+    rejected = {index for cause in episode.rejected for index in cause.findings}
+    if episode.failing:
         # Errors that passed by themselves, as many do during a boot, are not part of a failure that lasts.
-        passed = (cause for cause in summary["ranking"]["causes"][1:] if cause["resolved"])
-        rejected.update(index for cause in passed for index in cause["findings"])
+        passed = (cause for cause in summary.ranking.causes[1:] if cause.resolved)
+        rejected.update(index for cause in passed for index in cause.findings)
     line_times = {row.evidence: row.time for row in incident.rows if row.dated}
-    line_times |= {error["place"]: seconds(error["at"]) for error in get_first_errors(summary).values()}
+    line_times |= {error.place: seconds(error.at) for error in get_first_errors(summary).values()}
     # An alert has its own entry, at the time when it fired.
-    listed = {entry["proof"][0] for entry in summary.get("timeline_entries", ()) if entry["kind"] == "alert"}
-    for index in (*cause_indexes, *episode.get("findings", ())):
+    listed = {entry.proof[0] for entry in summary.timeline_entries if entry.kind == "alert"}
+    for index in (*cause_indexes, *episode.findings):
         finding = incident.findings[index]
         keys = {finding.fault or finding.kind, *finding.proof[:1]}
         if (
@@ -261,17 +249,17 @@ def _list_symptoms(incident: Incident, summary: Summary) -> Iterator[Milestone]:
             yield Milestone(time, "Finding", brief(finding.text), proof, *margins)
 
 
-def get_first_errors(summary: Summary) -> dict[str, Summary]:
+def get_first_errors(summary: Summary) -> dict[str, FirstError]:
     """Return the first error of each Ready pod that logs errors until capture."""
-    return {pod["object"]: pod["first_error"] for pod in summary.get("failing", ()) if "first_error" in pod}
+    return {pod.object: pod.first_error for pod in summary.failing if pod.first_error}
 
 
 def _is_boot_noise(finding: IncidentFinding, summary: Summary) -> bool:
     """Return whether a finding ended while its machine was still starting."""
     boots = (
-        seconds(change["at"])
-        for change in summary.get("history", ())
-        if change["action"] == "reboot" and change["object"] == f"Node {finding.component}"
+        seconds(change.at)
+        for change in summary.history
+        if change.action == "reboot" and change.object == f"Node {finding.component}"
     )
     end = finding.end[1] if finding.end else math.inf
     return any(boot <= finding.start[1] and end <= boot + BOOT_S for boot in boots)
@@ -317,20 +305,20 @@ def _list_outage_milestones(impact: Impact) -> Iterator[Milestone]:
         text = f"the last evidence that {name} failed requests; the end is unknown"
         yield Milestone(impact.failures[-1].end, GAP, text, impact.failures[-1].proof[-1:])
     if failures := impact.client_failures:
-        earliest = min(failures, key=lambda failure: failure["from"])
-        yield Milestone(seconds(earliest["from"]), IMPACT, began, tuple(earliest["proof"][:1]))
+        earliest = min(failures, key=lambda failure: failure.start)
+        yield Milestone(seconds(earliest.start), IMPACT, began, tuple(earliest.proof[:1]))
         if not impact.is_end_unknown:
-            latest = max(failures, key=lambda failure: failure["to"])
+            latest = max(failures, key=lambda failure: failure.end)
             text = f"the last logged request to {name} failed"
-            yield Milestone(seconds(latest["to"]), RECOVERY, text, tuple(latest["proof"][-1:]))
+            yield Milestone(seconds(latest.end), RECOVERY, text, tuple(latest.proof[-1:]))
 
 
 def _find_end(summary: Summary, recoveries: Sequence[float]) -> list[Milestone]:
     """Return the end of the episode, unless one of the times of `recoveries` stands for it."""
-    episode = selected(summary)
-    if not episode.get("to") or episode["to"] == episode["from"]:
+    episode = summary.selected
+    if not episode.end or episode.end == episode.start:
         return []
-    end = seconds(episode["to"])
+    end = seconds(episode.end)
     if any(abs(time - end) < 1 for time in recoveries):
         return []
     text = {
@@ -338,4 +326,4 @@ def _find_end(summary: Summary, recoveries: Sequence[float]) -> list[Milestone]:
         False: "the incident was still ongoing",
         None: "the last symptom" if recoveries else "the last symptom; no recovery was logged",
     }
-    return [Milestone(end, "End" if episode["resolved"] else "Status", text[episode["resolved"]])]
+    return [Milestone(end, "End" if episode.resolved else "Status", text[episode.resolved])]

@@ -34,18 +34,12 @@ from meshlab.incident.record import Incident
 from meshlab.incident.report import counterfactuals
 from meshlab.incident.report.blocks import COUNTERFACTUALS, REPLAY
 from meshlab.incident.report.comparison import Comparison, ReplayCheck, compare
-from meshlab.incident.report.from_logs.content import citation
-from meshlab.incident.report.from_logs.summary import (
-    CONFIRMED,
-    Summary,
-    list_confirmed,
-    period,
-    seconds,
-    selected,
-)
+from meshlab.incident.report.from_logs.summary import CONFIRMED, list_confirmed, period, seconds
 from meshlab.incident.report.probed_states import predict_probed_states
 from meshlab.incident.report.runs import Conditions
 from meshlab.incident.store.topology import collect_assumptions
+from meshlab.incident.summary.causes import Cause
+from meshlab.incident.summary.records import Summary
 from meshlab.model import State, Topology
 from meshlab.model.health.forks import judge_as_observed
 from meshlab.model.states import pick_worse_state
@@ -279,23 +273,23 @@ def find_trigger(incident: Incident, summary: Summary) -> IncidentFinding | None
     """Return the finding of the first cause, if the evidence for it is strong enough."""
     likely = [
         cause
-        for cause in summary["ranking"]["causes"][:1]
-        if cause["probability"] >= MIN_SIMULATED_PROBABILITY or cause["confidence"] != "low"
+        for cause in summary.ranking.causes[:1]
+        if cause.probability >= MIN_SIMULATED_PROBABILITY or cause.confidence != "low"
     ]
     if not likely:
         return None
     return get_first_finding(incident, likely[0]) or _create_stated_finding(likely[0])
 
 
-def _create_stated_finding(cause: Summary) -> IncidentFinding | None:
+def _create_stated_finding(cause: Cause) -> IncidentFinding | None:
     """Return a finding for a catalogue fault that the operator stated and no detector found."""
-    fault = FAULTS.get(cause["fault"])
-    if fault is None or cause["confidence"] != CONFIRMED:
+    fault = FAULTS.get(cause.fault)
+    if fault is None or cause.confidence != CONFIRMED:
         return None
-    start = (seconds(cause["at"]),) * 2 if cause["at"] else UNKNOWN_TIME
-    proof = tuple(map(citation, cause["for"]))
+    start = (seconds(cause.at),) * 2 if cause.at else UNKNOWN_TIME
+    proof = tuple(line.location for line in cause.supporting)
     return IncidentFinding(
-        fault.kind, "--".join(cause["components"]), cause["name"], start, proof=proof, fault=fault.id
+        fault.kind, "--".join(cause.components), cause.name, start, proof=proof, fault=fault.id
     )
 
 
@@ -307,32 +301,32 @@ def build_setup(incident: Incident, summary: Summary) -> FindingScenario:
     NoScenarioError
         No fault was stated, and the evidence does not determine one.
     """
-    episode = selected(summary)
-    if episode.get("statement", {}).get("faults"):
+    episode = summary.selected
+    if episode.statement and episode.statement.faults:
         pods = locate_pods(incident.topology, summary)
         scenario, zero = build_stated_scenario(episode, incident.topology, pods)
         shared = group_shared_faults(episode, incident.topology, pods, scenario, zero)
         is_open_ended = any(math.isinf(fault.lasts) for fault in scenario.faults)
         return add_leaders(incident, FindingScenario(scenario, None, zero, is_open_ended, shared=shared))
     first = find_trigger(incident, summary)
-    if first is None and list_confirmed(summary["ranking"]):
+    if first is None and list_confirmed(summary.ranking):
         raise NoScenarioError("no fault is stated for this cause")
     if first and (fault := get_fault_definition(first)) and not (fault.scenario or fault.pod_scenario):
         raise NoScenarioError(f"the simulator has no scenario for the fault {fault.id}")
     if not has_topology(incident):
         raise NoScenarioError(NO_DESIGN)
     if first is None:
-        raise NoScenarioError("the cause is unknown or too uncertain" if episode else "no episode was found")
+        raise NoScenarioError(
+            "no episode was found" if summary.episode is None else "the cause is unknown or too uncertain"
+        )
     start, end = period(summary)
-    if first.proof and first.proof[0].rpartition(":")[0] in episode.get("truncated", ()):
+    if first.proof and first.proof[0].rpartition(":")[0] in episode.truncated:
         first = replace(first, start=(start, start))  # The log lost its beginning, but the symptoms show it.
-    if first.end is None and episode.get("resolved"):
+    if first.end is None and episode.resolved:
         first = replace(first, end=(end, end))
-    if any(
-        not item["healthy"] and set(item["proof"]) & set(first.proof) for item in summary["capture"]["checks"]
-    ):
+    if any(not item.healthy and set(item.proof) & set(first.proof) for item in summary.capture.checks):
         first = replace(first, end=None)  # A failing status has one timestamp, but lasts until the capture.
-    captured = seconds(summary["capture"]["at"])
+    captured = seconds(summary.capture.at)
     return build_finding_scenario(limit_to_episode(incident, summary), first, end + RECOVERY_S, captured)
 
 
@@ -344,8 +338,8 @@ def judge_on_incident(topology: Topology, incident: Incident, summary: Summary) 
 
 def has_stated_cause(summary: Summary) -> bool:
     """Return whether a person wrote or confirmed the cause. Stated faults say what failed, but not why."""
-    statement = selected(summary).get("statement")
-    return bool(statement["has_cause"] if statement else list_confirmed(summary["ranking"]))
+    statement = summary.selected.statement
+    return bool(statement.has_cause if statement else list_confirmed(summary.ranking))
 
 
 def simulate_cause(incident: Incident, summary: Summary, seed: int = 0) -> CauseSimulation | NotSimulated:

@@ -11,16 +11,10 @@ from meshlab.incident.detect.formatting import format_count, shorten_text, summa
 from meshlab.incident.episodes.signs import find_failure_sign
 from meshlab.incident.parse.shifts import Shift
 from meshlab.incident.report.actions import list_advice_actions
-from meshlab.incident.report.from_logs.summary import (
-    MIN_PROBABILITY,
-    STATUS,
-    Summary,
-    Times,
-    cause_line,
-    seconds,
-    selected,
-)
+from meshlab.incident.report.from_logs.summary import MIN_PROBABILITY, STATUS, Times, cause_line, seconds
 from meshlab.incident.report.log_lines import format_log_line
+from meshlab.incident.summary.causes import Cause, Line
+from meshlab.incident.summary.records import EpisodeSummary, Summary, UnclassifiedError
 
 MAX_QUOTE = 600
 MAX_PLOTTED_SERIES = 4
@@ -57,39 +51,35 @@ class Entry:
 
 def state(summary: Summary) -> list[Entry]:
     """Return the state at capture: the totals, then each failing check."""
-    capture = summary["capture"]
+    capture = summary.capture
     times = Times(summary)
-    checks = capture["checks"]
+    checks = capture.checks
     if not checks:
         return [Entry("unknown: the files contain no node, service or pod status")]
     totals = []
-    for kind in dict.fromkeys(check["kind"] for check in checks):
-        results = [bool(check["healthy"]) for check in checks if check["kind"] == kind]
-        groups = (
-            group for group in summary["members"] if group["group"] == ("vault" if kind == "seal" else kind)
-        )
-        count = max(len(results), sum(len(group["voters"]) + len(group["learners"]) for group in groups))
+    for kind in dict.fromkeys(check.kind for check in checks):
+        results = [bool(check.healthy) for check in checks if check.kind == kind]
+        groups = (group for group in summary.members if group.group == ("vault" if kind == "seal" else kind))
+        count = max(len(results), sum(len(group.voters) + len(group.learners) for group in groups))
         unknown = f" ({count - len(results)} without a status)" if count > len(results) else ""
         totals.append(f"{sum(results)}/{count} {_CHECKED.get(kind, kind + 's')}{unknown}")
-    at = f" ({times(capture['at'])} UTC)" if capture["at"] else ""
+    at = f" ({times(capture.at)} UTC)" if capture.at else ""
     entries = [Entry(f"{', '.join(totals)} healthy at capture{at}")]
-    for check in (check for check in checks if check["healthy"] is False):
-        node = f" on {check['node']}" if check["node"] and check["node"] not in check["name"] else ""
-        since = f" since {times(check['since'])}" if check["since"] else ""
-        text = f"{check['kind']} {check['name']}{node}{since}: {excerpt(check['status'], 200)}"
-        entries.append(Entry(text, tuple(check["proof"][:1])))
+    for check in (check for check in checks if check.healthy is False):
+        node = f" on {check.node}" if check.node and check.node not in check.name else ""
+        since = f" since {times(check.since)}" if check.since else ""
+        text = f"{check.kind} {check.name}{node}{since}: {excerpt(check.status, 200)}"
+        entries.append(Entry(text, tuple(check.proof[:1])))
     return entries
 
 
 def coverage(summary: Summary) -> list[Entry]:
-    """Return what the state at capture covers, then each gap. Stores of earlier releases do not record this."""
-    scope = summary["capture"].get("coverage")
-    if not scope:
-        return []
-    entries = [Entry(f"unknown: {excerpt(gap, 300)}") for gap in scope["gaps"]]
-    if scope["covered"]:
-        rest = f". Not checked: {', '.join(scope['not_covered'])}" if scope["not_covered"] else ""
-        entries.insert(0, Entry("; ".join(scope["covered"]) + rest))
+    """Return what the state at capture covers, then each gap."""
+    scope = summary.capture.coverage
+    entries = [Entry(f"unknown: {excerpt(gap, 300)}") for gap in scope.gaps]
+    if scope.covered:
+        rest = f". Not checked: {', '.join(scope.not_covered)}" if scope.not_covered else ""
+        entries.insert(0, Entry("; ".join(scope.covered) + rest))
     return entries
 
 
@@ -97,97 +87,90 @@ def members(summary: Summary) -> list[Entry]:
     """Return the last known Raft members and Vault seal states."""
     entries = []
     times = Times(summary)
-    for group in summary["members"]:
-        voters = group["voters"]
+    for group in summary.members:
+        voters = group.voters
         text = (
-            f"{group['group']}: {format_count(len(voters), 'voter')} ({', '.join(voters)}), "
+            f"{group.group}: {format_count(len(voters), 'voter')} ({', '.join(voters)}), "
             f"quorum {len(voters) // 2 + 1}"
         )
-        text += f"; learners: {', '.join(group['learners'])}" if group["learners"] else ""
-        text += f"; last leader: {group['led_last']}" if group["led_last"] else ""
-        entries.append(Entry(text, tuple(group["proof"][:2])))
-    for seal in summary["seals"]:
-        since = f", first logged at {times(seal['since'])}" if seal["since"] else ""
-        text = f"{seal['server']} {'sealed' if seal['sealed'] else 'unsealed'}{since}"
-        entries.append(Entry(text, tuple(seal["proof"])))
+        text += f"; learners: {', '.join(group.learners)}" if group.learners else ""
+        text += f"; last leader: {group.led_last}" if group.led_last else ""
+        entries.append(Entry(text, tuple(group.proof[:2])))
+    for seal in summary.seals:
+        since = f", first logged at {times(seal.since)}" if seal.since else ""
+        text = f"{seal.server} {'sealed' if seal.sealed else 'unsealed'}{since}"
+        entries.append(Entry(text, tuple(seal.proof)))
     return entries
 
 
 def episode_line(summary: Summary, index: int) -> str:
     """Describe an episode: number, start, duration, outcome and title."""
-    episode = summary["episodes"][index]
-    length = (
-        round(seconds(episode["to"]) - seconds(episode["from"])) if episode["from"] and episode["to"] else 0
-    )
-    when = (Times(summary)(episode["from"]) or "time unknown") + (
+    episode = summary.episodes[index]
+    length = round(seconds(episode.end) - seconds(episode.start)) if episode.start and episode.end else 0
+    when = (Times(summary)(episode.start) or "time unknown") + (
         f" for {humanize_duration(length)}" if length else ""
     )
-    symptom = ", cause unknown" if any(cause["role"] == "symptom" for cause in episode["causes"][:1]) else ""
-    return f"#{index + 1} {when}, {STATUS[episode['resolved']]}{symptom}: {excerpt(episode['title'], 140)}"
+    symptom = ", cause unknown" if any(cause.role == "symptom" for cause in episode.causes[:1]) else ""
+    return f"#{index + 1} {when}, {STATUS[episode.resolved]}{symptom}: {excerpt(episode.title, 140)}"
 
 
 def current_episode(summary: Summary) -> list[Entry]:
     """Return the selected episode, why it has its outcome, and whether its beginning may be lost."""
-    if not (episode := selected(summary)):
+    episode = summary.selected
+    if summary.episode is None:
         if find_failure_sign(summary):
             return [Entry("not identified")]
         return [Entry("none found; a fault that logs no warning or error is not ruled out")]
-    resolution = f" ({episode['resolution']})" if episode["resolution"] else ""
-    entries = [Entry(episode_line(summary, summary["episode"]) + resolution)]
-    if episode["truncated"]:
-        entries.append(
-            Entry(f"it may have begun earlier: {summarize_names(episode['truncated'], 2)} wrapped")
-        )
+    resolution = f" ({episode.resolution})" if episode.resolution else ""
+    entries = [Entry(episode_line(summary, summary.episode) + resolution)]
+    if episode.truncated:
+        entries.append(Entry(f"it may have begun earlier: {summarize_names(episode.truncated, 2)} wrapped"))
     return entries
 
 
 def other_episodes(summary: Summary) -> list[Entry]:
     """Return the other episodes with their decisive lines: ongoing ones first, then by severity."""
-    others = [
-        (index, episode) for index, episode in enumerate(summary["episodes"]) if index != summary["episode"]
-    ]
-    others.sort(key=lambda pair: (pair[1]["resolved"] is not False, -pair[1]["severity"]))
+    others = [(index, episode) for index, episode in enumerate(summary.episodes) if index != summary.episode]
+    others.sort(key=lambda pair: (pair[1].resolved is not False, -pair[1].severity))
     return [
         Entry(
             episode_line(summary, index),
-            quotes=tuple(quotes(episode["causes"][0]) if episode["causes"] else quote_unexplained(episode))[
-                :1
-            ],
+            quotes=tuple(quotes(episode.causes[0]) if episode.causes else quote_unexplained(episode))[:1],
         )
         for index, episode in others
     ]
 
 
-def quotes(cause: Summary) -> list[Quote]:
+def quotes(cause: Cause) -> list[Quote]:
     """Return a cause's decisive line, then its other lines."""
-    return _quote_lines(filter(None, (cause.get("quote"), *cause["for"])))
+    return _quote_lines(cause.lines)
 
 
-def quote_unexplained(episode: Summary) -> list[Quote]:
+def quote_unexplained(episode: EpisodeSummary) -> list[Quote]:
     """Return the decisive errors and shifts that no rule explains, unless a cause is known."""
-    is_unknown = all(cause["role"] == "symptom" for cause in episode.get("causes", ())[:1])
-    return _quote_lines(episode.get("unexplained_lines", ())) if is_unknown else []
+    is_unknown = all(cause.role == "symptom" for cause in episode.causes[:1])
+    return _quote_lines(episode.unexplained_lines) if is_unknown else []
 
 
-def _quote_lines(lines: Iterable[Summary]) -> list[Quote]:
+def _quote_lines(lines: Iterable[Line]) -> list[Quote]:
     """Lines that differ only in digits appear once."""
     distinct: dict[str, Quote] = {}
     for line in lines:
-        if text := line.get("raw") or line["text"]:
+        if text := line.raw or line.text:
             distinct.setdefault(
-                "".join(filter(str.isalpha, text)), Quote(citation(line), excerpt(format_log_line(text)))
+                "".join(filter(str.isalpha, text)), Quote(line.location, excerpt(format_log_line(text)))
             )
     return list(distinct.values())
 
 
 def causes(summary: Summary) -> list[Entry]:
     """Return the selected episode's causes, each with its confidence, the reasons for that, and original lines."""
-    ranked = summary["ranking"]["causes"]
+    ranked = summary.ranking.causes
     decisive = {quote for cause in ranked[:3] for quote in quotes(cause)[:1]}
     entries = []
     for rank, cause in enumerate(ranked, 1):
-        if rank <= 3 or cause["probability"] >= MIN_PROBABILITY:
-            reasons = "; ".join(cause["confidence_evidence"])
+        if rank <= 3 or cause.probability >= MIN_PROBABILITY:
+            reasons = "; ".join(cause.confidence_evidence)
             lines = quotes(cause)
             further = [line for line in lines[1 : 1 + _FURTHER_QUOTES] if rank == 1 and line not in decisive]
             text = f"{rank}. {cause_line(cause, first=rank == 1)}" + (f": {reasons}" if reasons else "")
@@ -197,44 +180,40 @@ def causes(summary: Summary) -> list[Entry]:
 
 def shifts(summary: Summary) -> list[Shift]:
     """Return the series to plot for the selected episode, those of its first cause first."""
-    of_causes = (index for cause in summary["ranking"]["causes"] for index in cause.get("findings", ()))
-    indexes = dict.fromkeys((*of_causes, *selected(summary).get("findings", ())))
-    return [shift for index in indexes for shift in summary["findings"][index].get("shifts", ())][
-        :MAX_PLOTTED_SERIES
-    ]
+    of_causes = (index for cause in summary.ranking.causes for index in cause.findings)
+    indexes = dict.fromkeys((*of_causes, *summary.selected.findings))
+    return [shift for index in indexes for shift in summary.findings[index].shifts][:MAX_PLOTTED_SERIES]
 
 
 def messages(summary: Summary, *, background: bool = False, shown: Iterable[Entry] = ()) -> list[Entry]:
     """Return the selected episode's unusual message templates, or the `background` ones, except those `shown`."""
-    anomalies = selected(summary).get("anomalies", [])
+    anomalies = summary.selected.anomalies
     return _templates(
         summary,
-        [error for error in summary["unexplained"] if error not in anomalies] if background else anomalies,
+        [error for error in summary.unexplained if error not in anomalies] if background else anomalies,
         shown,
     )
 
 
 def recent(summary: Summary, shown: Iterable[Entry] = ()) -> list[Entry]:
     """Return unusual messages from shortly before the capture that are outside the selected episode."""
-    return _templates(summary, summary["recent_errors"], shown)
+    return _templates(summary, summary.recent_errors, shown)
 
 
-def _templates(summary: Summary, errors: Iterable[Summary], shown: Iterable[Entry]) -> list[Entry]:
+def _templates(summary: Summary, errors: Iterable[UnclassifiedError], shown: Iterable[Entry]) -> list[Entry]:
     times = Times(summary)
     quoted = {quote.place for entry in shown for quote in entry.quotes}
-    tables = {file["path"] for file in summary["files"] if "csv" in file["formats"]}
+    tables = {file.path for file in summary.files if "csv" in file.formats}
     entries = []
     for error in errors:
-        if (place := error["proof"][0]) not in quoted:
+        if (place := error.proof[0]) not in quoted:
             quoted.add(place)
-            text = _REASONS.get(error["reason"], f"{error['reason']}: ") + format_count(
-                error["count"], "line"
-            )
-            text += f" from {error['component']}" if error["component"] else ""
-            text += f", first at {times(error['at'])}" if error["at"] else ""
+            text = _REASONS.get(error.reason, f"{error.reason}: ") + format_count(error.count, "line")
+            text += f" from {error.component}" if error.component else ""
+            text += f", first at {times(error.at)}" if error.at else ""
             # A row of a table says nothing without its header.
             is_table_row = place.rpartition(":")[0] in tables
-            line = error["text"] if is_table_row else error.get("raw") or error["text"]
+            line = error.text if is_table_row else error.raw or error.text
             entries.append(Entry(text, quotes=(Quote(place, excerpt(format_log_line(line))),)))
     return entries
 
@@ -246,9 +225,7 @@ def actions(summary: Summary) -> list[Entry]:
             action.instruction + (f" ({action.why})" if action.why else ""),
             commands=action.commands,
         )
-        for action in list_advice_actions(
-            summary["ranking"], is_resolved=bool(selected(summary).get("resolved"))
-        )
+        for action in list_advice_actions(summary.ranking, is_resolved=bool(summary.selected.resolved))
     ]
 
 
@@ -257,11 +234,6 @@ def limited(entries: Sequence[Entry], count: int) -> list[Entry]:
     if len(entries) <= count + 1:
         return list(entries)
     return [*entries[:count], Entry(f"and {len(entries) - count} more")]
-
-
-def citation(line: Summary) -> str:
-    """Return ``file:line``, or only the file if the line is unknown."""
-    return f"{line['file']}:{line['line']}" if line["line"] else str(line["file"])
 
 
 def excerpt(text: str, width: int = MAX_QUOTE) -> str:

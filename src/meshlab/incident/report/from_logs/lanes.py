@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from itertools import pairwise
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
+from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.report.from_logs.summary import period, seconds
+from meshlab.incident.summary.records import Summary
 from meshlab.model.states import State
 
 MAX_LANES = 24
@@ -37,25 +39,22 @@ class Lane(NamedTuple):
     marks: tuple[Mark, ...]
 
 
-def build_lanes(
-    summary: Mapping[str, Any], findings: Sequence[tuple[int, Mapping[str, Any]]]
-) -> tuple[Lane, ...]:
+def build_lanes(summary: Summary, findings: Sequence[tuple[int, IncidentFinding]]) -> tuple[Lane, ...]:
     """Return the lanes: changes, then components in the order of their first finding, then those without any.
 
     A component without findings is drawn empty, not as healthy.
     """
-    last = min(seconds(summary["to"]), period(summary)[1])
+    last = min(seconds(summary.end), period(summary)[1])
     marks_by_name: dict[str, list[Mark]] = {CHANGES_COMPONENT: []}
     for number, finding in findings:
-        if finding["began"]:
-            start = seconds(finding["began"])
-            end = seconds(finding["ended"]) if finding["ended"] else max(last, start)
-            state = State(finding["state"]) if finding["state"] else None
-            mark = Mark(number, finding["text"], start, end, not finding["ended"], state)
-            name = finding.get("details", {}).get("replica") or finding["component"]
+        if finding.began:
+            start = seconds(finding.began)
+            end = seconds(finding.ended) if finding.ended else max(last, start)
+            mark = Mark(number, finding.text, start, end, not finding.ended, finding.state)
+            name = finding.details.get("replica") or finding.component
             marks_by_name.setdefault(name, []).append(mark)
-    members = [name for group in summary["members"] for name in (*group["voters"], *group["learners"])]
-    for name in (*members, *summary["silent"]):
+    members = [name for group in summary.members for name in (*group.voters, *group.learners)]
+    for name in (*members, *summary.silent):
         marks_by_name.setdefault(name, [])
     result = [
         Lane(
@@ -68,8 +67,8 @@ def build_lanes(
     return (*result[:MAX_LANES], *more)
 
 
-def _get_logged_period(summary: Mapping[str, Any], name: str) -> tuple[float, float] | None:
-    span = summary["heard"].get(name)
+def _get_logged_period(summary: Summary, name: str) -> tuple[float, float] | None:
+    span = summary.heard.get(name)
     return (seconds(span[0]), seconds(span[1])) if span else None
 
 

@@ -21,15 +21,8 @@ from meshlab.incident.report.from_logs.client_failures import describe_client_fa
 from meshlab.incident.report.from_logs.content import Entry, Quote, excerpt, limited
 from meshlab.incident.report.from_logs.replicas import list_outages
 from meshlab.incident.report.from_logs.services import describe_log, describe_replicas, describe_services
-from meshlab.incident.report.from_logs.summary import (
-    Summary,
-    cause_line,
-    covered,
-    list_zone_warnings,
-    missing,
-    selected,
-)
-from meshlab.incident.store.ingest import list_fruitless_files
+from meshlab.incident.report.from_logs.summary import cause_line, covered, list_zone_warnings, missing
+from meshlab.incident.summary.records import Summary
 
 MAX_LINES, MAX_WIDTH = 25, 120
 LABEL_WIDTH = 9
@@ -82,7 +75,9 @@ def build_overview(summary: Summary, free_lines: float = MAX_LINES) -> Sections:
     return {label: [item.entry for item in by_label[label]] for label in _LABELS if label in by_label}
 
 
-def format_sections(sections: Mapping[str, Iterable[Entry]], width: int = MAX_WIDTH) -> list[str]:
+def format_sections(
+    sections: Mapping[str, Iterable[Entry]], width: int = MAX_WIDTH, *, wraps_quotes: bool = True
+) -> list[str]:
     """Return lines with each label in the margin. Commands are not wrapped, so that they can be pasted."""
 
     def fill(text: str, first_indent: str, indent: str) -> list[str]:
@@ -98,7 +93,8 @@ def format_sections(sections: Mapping[str, Iterable[Entry]], width: int = MAX_WI
         for entry in entries:
             own += fill(entry.text + "".join(f" [{place}]" for place in entry.evidence[:1]), "", "  ")
             for quote in entry.quotes:
-                own += fill(f"{quote.text}  [{excerpt(quote.place, 100)}]", "  | ", "    ")
+                text = sanitize_text(f"{quote.text}  [{excerpt(quote.place, 100)}]", single_line=True)
+                own += fill(text, "  | ", "    ") if wraps_quotes else [f"  | {text}"]
             own += [f"    {sanitize_text(command, single_line=True)}" for command in entry.commands]
         lines += [f"{'' if number else label:{LABEL_WIDTH - 1}} {line}" for number, line in enumerate(own)]
     return lines
@@ -111,20 +107,20 @@ def _shorten(entry: Entry, quote_length: int = QUOTE_LENGTH) -> Entry:
 
 def _list_state(summary: Summary) -> Iterator[_Item]:
     yield _Item("state", content.state(summary)[0])
-    if summary.get("cut"):
+    if summary.cut:
         yield _Item("state", Entry(f"logs: {covered(summary)}"))
-    scope = summary["capture"].get("coverage") or {}
-    for position, gap in enumerate(scope.get("gaps", ())[:2]):
+    scope = summary.capture.coverage
+    for position, gap in enumerate(scope.gaps[:2]):
         yield _Item("state", _shorten(Entry(f"unknown: {gap}")), 4 * position)
-    if scope.get("covered") and scope["not_covered"]:
-        yield _Item("state", _shorten(Entry(f"not checked: {', '.join(scope['not_covered'])}")), 2)
+    if scope.covered and scope.not_covered:
+        yield _Item("state", _shorten(Entry(f"not checked: {', '.join(scope.not_covered)}")), 2)
 
 
 def _list_warnings(summary: Summary) -> Iterator[_Item]:
     """Yield the limits of the evidence. A notebook has them in the incident's notes."""
-    warnings = (*list_zone_warnings(summary), *summary.get("observer_notes", ()))
+    warnings = (*list_zone_warnings(summary), *summary.observer_notes)
     yield from (_Item("warning", Entry(warning)) for warning in warnings)
-    for description in summary.get("unapplied_edits", ())[:1]:
+    for description in summary.unapplied_edits[:1]:
         yield _Item(
             "warning", _shorten(Entry(f"saved edits match no episode of these logs ({description})")), 1
         )
@@ -135,20 +131,20 @@ def _list_warnings(summary: Summary) -> Iterator[_Item]:
     if unread:
         rest = f" (and {len(unread) - 1} more)" if len(unread) > 1 else ""
         yield _Item("warning", _shorten(Entry(f"skipped or incomplete: {unread[0]}{rest}")), 3)
-    if names := list_fruitless_files(summary):
+    if names := summary.fruitless_files:
         yield _Item("warning", _shorten(Entry(f"nothing was understood in {summarize_names(names, 3)}")), 1)
 
 
 def _is_minor(summary: Summary) -> bool:
     """Return whether the selected episode is over and was only noise."""
-    episode = selected(summary)
-    return bool(episode.get("resolved")) and not episode["notable"]
+    episode = summary.selected
+    return bool(episode.resolved) and not episode.notable
 
 
 def _list_cause(summary: Summary) -> Iterator[_Item]:
-    causes = summary["ranking"]["causes"]
-    label = "earlier" if selected(summary).get("resolved") else "cause"
-    unexplained = content.quote_unexplained(selected(summary))[:MAX_UNEXPLAINED]
+    causes = summary.ranking.causes
+    label = "earlier" if summary.selected.resolved else "cause"
+    unexplained = content.quote_unexplained(summary.selected)[:MAX_UNEXPLAINED]
     if causes:
         cause = causes[0]
         quotes = content.quotes(cause)
@@ -164,21 +160,21 @@ def _list_cause(summary: Summary) -> Iterator[_Item]:
         return
     for position, quote in enumerate(quotes[1:3]):
         yield _Item(label, _shorten(Entry("", quotes=(quote,))), 1 + 5 * position)
-    if cause["confidence"] in ("medium", "low") and cause["confidence_evidence"]:
-        yield _Item(label, _shorten(Entry(f"({cause['confidence_evidence'][-1]})")), 3)
+    if cause.confidence in ("medium", "low") and cause.confidence_evidence:
+        yield _Item(label, _shorten(Entry(f"({cause.confidence_evidence[-1]})")), 3)
 
 
 def _add_logs(summary: Summary, items: Sequence[_Item]) -> list[_Item]:
     """Add the repeated and last lines of failing programs, starting with the first cause. No line is quoted twice."""
-    cause: Summary = next(iter(summary["ranking"]["causes"]), {})
-    digests = summary.get("failing_logs", [])
-    own = [digest for digest in digests if digest["name"] in cause.get("name", "")] or digests[:1]
+    cause = summary.first_cause
+    digests = summary.failing_logs
+    own = [digest for digest in digests if cause and digest.name in cause.name] or digests[:1]
     quoted = {
         _get_words(item.entry) for item in items if item.label in ("cause", "earlier") and item.rank <= 1
     }
     added = []
     for digest in sorted(digests, key=lambda digest: digest not in own):
-        rank = 5 if digest not in own else _REQUIRED if digest["is_replica"] else 3
+        rank = 5 if digest not in own else _REQUIRED if digest.is_replica else 3
         for entry in (_shorten(entry, LOG_LENGTH) for entry in describe_log(digest)):
             if _get_words(entry) not in quoted:
                 added.append(_Item("log", entry, rank))
@@ -201,22 +197,22 @@ def _list_changes(summary: Summary) -> Iterator[_Item]:
 
 
 def _list_impact(summary: Summary) -> Iterator[_Item]:
-    cause: Summary = next(iter(summary["ranking"]["causes"]), {})
+    cause = summary.first_cause
     texts = [entry.text for entry in describe_client_failures(summary)[:2]]
-    if cause.get("clients"):
-        texts.insert(0, f"connections from {summarize_names(cause['clients'], 3)} fail")
-    if cause.get("consequences"):
-        texts.insert(0, f"failing as a result: {_count_objects(cause['consequences'])}")
-    if cause and "object" not in cause:
+    if cause and cause.clients:
+        texts.insert(0, f"connections from {summarize_names(cause.clients, 3)} fail")
+    if cause and cause.consequences:
+        texts.insert(0, f"failing as a result: {_count_objects(cause.consequences)}")
+    if cause and not cause.object:
         texts += [outage.describe(summary) for outage in list_outages(summary)[:2]]
-    verdicts = list(describe_services(summary)) if cause or summary.get("failing_requests") else []
+    verdicts = list(describe_services(summary)) if cause or summary.failing_requests else []
     for position, verdict in enumerate(verdicts):
         yield _Item("impact", verdict, position)
-    if not (texts or verdicts) and "object" in cause:
+    if not (texts or verdicts) and cause and cause.object:
         texts.append("nothing else is seen to fail as a result")
     elif not (texts or verdicts) and cause and not _is_minor(summary):
-        chains = {name for one in summary.get("replicas", ()) for name in (one["workload"], one["replica"])}
-        if names := [name for name in selected(summary)["components"] if name not in chains]:
+        chains = {name for one in summary.replicas for name in (one.workload, one.replica)}
+        if names := [name for name in summary.selected.components if name not in chains]:
             texts.append(f"errors on {summarize_names(names)}")
     for position, text in enumerate(texts):
         yield _Item("impact", _shorten(Entry(text)), 2 * position)
@@ -239,7 +235,7 @@ def _count_objects(labels: Sequence[str]) -> str:
 
 
 def _list_next_steps(summary: Summary) -> Iterator[_Item]:
-    for step in list_advice_actions(summary["ranking"], is_resolved=bool(selected(summary).get("resolved"))):
+    for step in list_advice_actions(summary.ranking, is_resolved=bool(summary.selected.resolved)):
         if step.kind == "tell apart" and _is_minor(summary):
             continue
         text = excerpt(step.instruction, QUOTE_LENGTH)
@@ -249,17 +245,17 @@ def _list_next_steps(summary: Summary) -> Iterator[_Item]:
 
 def _list_others(summary: Summary) -> Iterator[_Item]:
     """Yield further causes, other episodes, unexplained errors and broken references."""
-    causes = summary["ranking"]["causes"]
+    causes = summary.ranking.causes
     shown = [Entry("", quotes=tuple(content.quotes(cause)[:3])) for cause in causes[:3]]
-    shown.append(Entry("", quotes=tuple(content.quote_unexplained(selected(summary))[:MAX_UNEXPLAINED])))
+    shown.append(Entry("", quotes=tuple(content.quote_unexplained(summary.selected)[:MAX_UNEXPLAINED])))
     for position, cause in enumerate(causes[1:3]):
-        is_rival = cause["role"] != "symptom" and cause["resolved"] == causes[0]["resolved"]
-        if "object" in cause or (is_rival and not _is_minor(summary)):
+        is_rival = cause.role != "symptom" and cause.resolved == causes[0].resolved
+        if cause.object or (is_rival and not _is_minor(summary)):
             entry = Entry(cause_line(cause), quotes=tuple(content.quotes(cause)))
             yield _Item("also", _shorten(entry), 2 + 3 * position)
-    if remaining := sum("object" in cause for cause in causes[3:]):
+    if remaining := sum(bool(cause.object) for cause in causes[3:]):
         yield _Item("also", Entry(f"{format_count(remaining, 'more cause')} of other failing objects"), 1)
-    if not causes or "object" not in causes[0] or causes[0]["role"] == "symptom":
+    if not causes or not causes[0].object or causes[0].role == "symptom":
         errors = [] if _is_minor(summary) else content.messages(summary, shown=shown)
         errors += content.recent(summary, shown)
         errors = errors or ([] if causes else content.messages(summary, background=True))
@@ -268,16 +264,16 @@ def _list_others(summary: Summary) -> Iterator[_Item]:
     episodes = content.other_episodes(summary)
     notable = [
         index
-        for index, episode in enumerate(summary["episodes"])
-        if index != summary["episode"] and episode["notable"]
+        for index, episode in enumerate(summary.episodes)
+        if index != summary.episode and episode.notable
     ]
-    notable.sort(key=lambda index: (summary["episodes"][index]["resolved"] is not False, -index))
+    notable.sort(key=lambda index: (summary.episodes[index].resolved is not False, -index))
     for position, index in enumerate(notable[:2]):
         yield _Item("also", _shorten(Entry(content.episode_line(summary, index))), 2 + 3 * position)
     if episodes:
         yield _Item("also", Entry(format_count(len(episodes), "other episode")), 1)
-    if references := summary.get("broken_references"):
+    if references := summary.broken_references:
         rest = f" (and {len(references) - 1} more)" if len(references) > 1 else ""
         yield _Item(
-            "also", _shorten(Entry(f"no client is seen to use it, but {references[0]['title']}{rest}")), 3
+            "also", _shorten(Entry(f"no client is seen to use it, but {references[0].title}{rest}")), 3
         )

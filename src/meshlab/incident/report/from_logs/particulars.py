@@ -9,7 +9,6 @@ from meshlab.incident.report.from_logs.changes import describe_changes
 from meshlab.incident.report.from_logs.content import Entry, excerpt, limited
 from meshlab.incident.report.from_logs.overview import Sections
 from meshlab.incident.report.from_logs.summary import (
-    Summary,
     Times,
     clock_lines,
     covered,
@@ -17,8 +16,8 @@ from meshlab.incident.report.from_logs.summary import (
     missing,
     numbered,
     read,
-    selected,
 )
+from meshlab.incident.summary.records import Summary
 
 MAX_ENTRIES = 12
 
@@ -26,16 +25,16 @@ MAX_ENTRIES = 12
 def list_particulars(summary: Summary) -> Sections:
     """Return the reasons for each cause, every failing object, the other episodes, the clocks and the files."""
     causes = content.causes(summary)
-    clocks = (*clock_lines(summary["clocks"]), *summary.get("contradictions", ()))
-    silent = [f"no logs for {', '.join(summary['silent'])}"] if summary["silent"] else []
+    clocks = (*clock_lines(summary.clocks), *summary.contradictions)
+    silent = [f"no logs for {', '.join(summary.silent)}"] if summary.silent else []
     sections = {
         "episode": [*content.current_episode(summary), *content.other_episodes(summary)],
         "causes": causes,
-        "rejected": [Entry(cause["name"]) for cause in selected(summary).get("rejected", ())],
+        "rejected": [Entry(cause.name) for cause in summary.selected.rejected],
         "reasons": content.actions(summary),
         "checks": [*content.coverage(summary), *content.state(summary)[1:]],
         "failing": [*_describe_failing(summary), *_describe_broken_references(summary)],
-        "changes": [*describe_changes(summary), *map(Entry, summary.get("history_notes", ()))],
+        "changes": [*describe_changes(summary), *map(Entry, summary.history_notes)],
         "findings": list(_describe_findings(summary)),
         "refuted": list(_describe_refuted(summary)),
         "unusual": [*content.messages(summary, shown=causes), *content.recent(summary, causes)],
@@ -49,35 +48,33 @@ def list_particulars(summary: Summary) -> Sections:
 
 def _describe_failing(summary: Summary) -> Iterator[Entry]:
     """Yield each failing object, the lowest layer first, with its own explanation or its cause."""
-    for failure in summary.get("failing", ()):
-        reason = f"follows from: {failure['caused_by']}" if failure["caused_by"] else failure["explanation"]
-        yield Entry(f"{failure['object']}: {excerpt(reason, 200)}", tuple(failure["proof"]))
+    for failure in summary.failing:
+        reason = f"follows from: {failure.caused_by}" if failure.caused_by else failure.explanation
+        yield Entry(f"{failure.object}: {excerpt(reason, 200)}", tuple(failure.proof))
 
 
 def _describe_refuted(summary: Summary) -> Iterator[Entry]:
     """Yield the findings that a replica's progress has set aside."""
-    for item in summary.get("background", ()):
-        if item["reason"] == "following":
-            finding = summary["findings"][item["finding"]]
-            yield Entry(excerpt(finding["text"], 200), tuple(finding["proof"]))
+    for item in summary.background:
+        if item.reason == "following":
+            finding = summary.findings[item.finding]
+            yield Entry(excerpt(finding.text, 200), tuple(finding.proof))
 
 
 def _describe_broken_references(summary: Summary) -> Iterator[Entry]:
-    for reference in summary.get("broken_references", ()):
-        yield Entry(
-            f"{reference['title']}: {excerpt(reference['explanation'], 200)}", tuple(reference["proof"])
-        )
+    for reference in summary.broken_references:
+        yield Entry(f"{reference.title}: {excerpt(reference.explanation, 200)}", tuple(reference.proof))
 
 
 def _describe_findings(summary: Summary) -> Iterator[Entry]:
     """Yield the selected episode's findings that are not already listed as changes."""
     times = Times(summary)
-    change_locations = {tuple(change["proof"][:1]) for change in selected(summary).get("changes", ())}
+    change_locations = {tuple(change.proof[:1]) for change in summary.selected.changes}
     quoted_locations = {(quote.place,) for cause in content.causes(summary) for quote in cause.quotes}
     for finding in numbered(summary).values():
-        if (location := tuple(finding["proof"][:1])) not in change_locations:
+        if (location := tuple(finding.proof[:1])) not in change_locations:
             time_text = ", ".join(filter(None, (times.since(finding) or "time unknown", lasted(finding))))
             yield Entry(
-                f"{time_text}: {excerpt(finding['text'], 160 if location in quoted_locations else 400)}",
+                f"{time_text}: {excerpt(finding.text, 160 if location in quoted_locations else 400)}",
                 location,
             )

@@ -6,13 +6,14 @@ from collections.abc import Callable
 from itertools import groupby
 from typing import NamedTuple
 
-from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.chains.outages import FAULT_BY_STATE
 from meshlab.incident.detect.formatting import format_time_of_day
 from meshlab.incident.impact.chains import History, list_histories
-from meshlab.incident.report.from_logs.summary import Summary, Times, period
+from meshlab.incident.impact.service import format_duration
+from meshlab.incident.report.from_logs.summary import Times, period
 from meshlab.incident.store.events import format_rfc3339
+from meshlab.incident.summary.records import Summary
 from meshlab.model.chains.states import StateInterval
 
 
@@ -26,11 +27,11 @@ class ReplicaOutage(NamedTuple):
         """Return it in words. Its start is in UTC, unless `format_clock` is given."""
         first = self.states[0]
         parts = [
-            f"{state} {humanize_duration(round(sum(one.duration_s for one in own)))}"
+            f"{state} {format_duration(sum(one.duration_s for one in own))}"
             for state, own in group_by(self.states, lambda one: one.state).items()
         ]
         duration_s = round(self.states[-1].end - first.start)
-        duration = f"{'' if self.recovery else 'at least '}{humanize_duration(duration_s)}"
+        duration = f"{'' if self.recovery else 'at least '}{format_duration(duration_s)}"
         duration = duration if duration_s else "an unknown time"
         start = (
             format_clock(first.start)

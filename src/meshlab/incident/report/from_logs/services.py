@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Any
 
 from meshlab.incident.detect.chains.replicas import RUNNING_STATUSES
 from meshlab.incident.detect.formatting import format_count
@@ -16,8 +17,10 @@ from meshlab.incident.impact.chains import (
 from meshlab.incident.impact.spans import Source
 from meshlab.incident.report.from_logs.content import Entry, Quote, excerpt
 from meshlab.incident.report.from_logs.replicas import format_time, list_outages
-from meshlab.incident.report.from_logs.summary import Summary, Times
+from meshlab.incident.report.from_logs.summary import Times
 from meshlab.incident.report.log_lines import format_log_line
+from meshlab.incident.summary.evidence import LogDigest
+from meshlab.incident.summary.records import Summary
 from meshlab.model.chains.states import ReplicaState
 
 
@@ -34,32 +37,26 @@ def describe_replicas(summary: Summary) -> list[Entry]:
             text += f" ({last.reason})"
         heights = [one.height for one in (*earlier, last) if one.height is not None]
         entries.append(Entry(f"{text}, height {heights[-1] if heights else 'unknown'}"))
-    names = {digest["name"] for digest in summary.get("failing_logs", ()) if digest["is_replica"]}
+    names = {digest.name for digest in summary.failing_logs if digest.is_replica}
     others = dict.fromkeys(sorted(names), "unknown, because its log shows no height")
     for name, pod in list_chain_pods(summary).items():
-        state = (
-            ReplicaState.UNKNOWN if pod["healthy"] or pod["status"] in RUNNING_STATUSES else ReplicaState.DOWN
-        )
-        since = (
-            f" since {Times(summary)(pod['since'])}" if pod["since"] and state is ReplicaState.DOWN else ""
-        )
-        others[name] = f"{state}{since}; its pod is {excerpt(pod['status'], 40)}, and no height was read"
+        state = ReplicaState.UNKNOWN if pod.healthy or pod.status in RUNNING_STATUSES else ReplicaState.DOWN
+        since = f" since {Times(summary)(pod.since)}" if pod.since and state is ReplicaState.DOWN else ""
+        others[name] = f"{state}{since}; its pod is {excerpt(pod.status, 40)}, and no height was read"
     known = {history[0].replica for history in histories}
     return [*entries, *(Entry(f"{name}: {text}") for name, text in others.items() if name not in known)]
 
 
-def summarize_services(summary: Summary) -> list[Summary]:
+def summarize_services(summary: Summary) -> list[dict[str, Any]]:
     """Return the verdict on each chain's Service that lost a replica, as JSON. The longest outage is first."""
     # A summary of 0.5.0 does not record what a Service needs, so it gets no verdict.
-    specs = {
-        one["service"]: one["service_spec"] for one in summary.get("replicas", ()) if "service_spec" in one
-    }
+    specs = {one.service: one.service_spec for one in summary.replicas if one.service}
     names = map_services(summary)
     affected = {names[outage.states[0].workload] for outage in list_outages(summary)} & specs.keys()
     states = derive_service_states(summary)
     return [
         {
-            "service": (specs[one.service] or {}).get("name", one.service),
+            "service": spec.name if (spec := specs[one.service]) else one.service,
             "workload": one.service,
             "verdict": "unavailable" if one.periods else "followed" if one.has_served else "unknown",
             "at_least_s": one.at_least_s or None,
@@ -75,7 +72,7 @@ def summarize_services(summary: Summary) -> list[Summary]:
 
 def describe_services(summary: Summary) -> Iterator[Entry]:
     """Yield the failed requests, the verdicts of `summarize_services`, and other outages in metrics or alerts."""
-    measured = summary.get("failing_requests", {})
+    measured = summary.failing_requests
     yield from (Entry(f"{name}: {text}") for name, text in measured.items())
     chains = {service["workload"]: service for service in summarize_services(summary)}
     for impact in (one for one in assess_monitored(summary) if one.service not in measured):
@@ -92,11 +89,11 @@ def describe_services(summary: Summary) -> Iterator[Entry]:
             yield Entry(f"{impact.service} was {impact.text} (from {impact.basis})")
 
 
-def describe_log(digest: Summary) -> Iterator[Entry]:
+def describe_log(digest: LogDigest) -> Iterator[Entry]:
     """Yield a failing program's most repeated message, its last error and its last line."""
-    for line in digest["lines"]:
-        text = f"repeats ({line['count']:,} times)" if line["count"] > 1 else "logged"
-        if line["is_last"]:
-            text = f"{text} and ends with" if line["count"] > 1 else "ends with"
-        quote = Quote(line["place"], excerpt(format_log_line(" ".join(line["raw"].split()))))
-        yield Entry(f"{digest['name']} {text}:", quotes=(quote,))
+    for line in digest.lines:
+        text = f"repeats ({line.count:,} times)" if line.count > 1 else "logged"
+        if line.is_last:
+            text = f"{text} and ends with" if line.count > 1 else "ends with"
+        quote = Quote(line.place, excerpt(format_log_line(" ".join(line.raw.split()))))
+        yield Entry(f"{digest.name} {text}:", quotes=(quote,))

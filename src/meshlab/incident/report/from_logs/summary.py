@@ -1,4 +1,4 @@
-"""Accessors and one-line descriptions for the summary of imported logs (`PipelineResult.to_dict`).
+"""Accessors and one-line descriptions for a `Summary`.
 
 Times are UTC, corrected for clock offsets.
 """
@@ -17,15 +17,17 @@ from meshlab.incident.detect.formatting import (
     join_names,
     shorten_text,
 )
+from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.episodes.scope import CONTEXT_S as CONTEXT_S
-from meshlab.incident.episodes.scope import Summary as Summary
 from meshlab.incident.episodes.scope import in_scope
 from meshlab.incident.episodes.scope import period as period
 from meshlab.incident.episodes.scope import seconds as seconds
-from meshlab.incident.episodes.scope import selected as selected
 from meshlab.incident.parse.parsers.fallback import extract_message
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.store.rows import EvidenceRow
+from meshlab.incident.summary.causes import Cause, Ranking
+from meshlab.incident.summary.evidence import Clock
+from meshlab.incident.summary.records import Summary
 
 MIN_PROBABILITY = 0.02
 STATUS = {True: "resolved", False: "ongoing", None: "outcome unknown"}
@@ -44,7 +46,7 @@ class Times:
     """Formats timestamps, omitting the date if all evidence is from one day."""
 
     def __init__(self, summary: Summary) -> None:
-        days = {(stamp or "")[:10] for stamp in (_find_start(summary), summary["to"])}
+        days = {(stamp or "")[:10] for stamp in (_find_start(summary), summary.end)}
         self.day = days.pop() if len(days) == 1 else ""
 
     def __call__(self, stamp: str | None) -> str:
@@ -52,12 +54,12 @@ class Times:
         text = (stamp or "")[:19].replace("T", " ")
         return text[11:] if self.day and text.startswith(self.day) else text
 
-    def since(self, finding: Summary) -> str:
+    def since(self, finding: IncidentFinding) -> str:
         """Return when a finding began, with the uncertainty if that is large."""
-        if finding["began"] is None:
+        if finding.began is None:
             return ""
-        error = seconds(finding["began"]) - seconds(finding["from"])
-        return self(finding["began"]) + (
+        error = seconds(finding.began) - finding.start[0]
+        return self(finding.began) + (
             f" ±{humanize_duration(round(error))}" if 2 * error > _IMPRECISE_S else ""
         )
 
@@ -68,88 +70,86 @@ class Times:
 
 def numbers(summary: Summary) -> dict[int, int]:
     """Map each finding's index to the number that users see: symptoms first, then changes."""
-    found = summary["findings"]
-    order = sorted(range(len(found)), key=lambda index: found[index]["component"] == CHANGES_COMPONENT)
+    found = summary.findings
+    order = sorted(range(len(found)), key=lambda index: found[index].component == CHANGES_COMPONENT)
     return {index: number for number, index in enumerate(order, 1)}
 
 
-def numbered(summary: Summary) -> dict[int, Summary]:
+def numbered(summary: Summary) -> dict[int, IncidentFinding]:
     """Return the findings that are `in_scope`, by number."""
     scope = set(in_scope(summary))
-    return {
-        number: summary["findings"][index] for index, number in numbers(summary).items() if index in scope
-    }
+    return {number: summary.findings[index] for index, number in numbers(summary).items() if index in scope}
 
 
-def lasted(finding: Summary) -> str:
+def lasted(finding: IncidentFinding) -> str:
     """Return the duration of a finding, or an empty string if it is instantaneous or undated."""
-    if finding["began"] is None:
+    if finding.began is None:
         return ""
-    if finding["ended"] is None:
+    if finding.ended is None:
         return "no end logged"
-    length = seconds(finding["ended"]) - seconds(finding["began"])
+    length = seconds(finding.ended) - seconds(finding.began)
     return humanize_duration(round(length, 1)) if length >= 0.05 else ""
 
 
 def _find_start(summary: Summary) -> str:
     """Return when the evidence begins, leaving out object timestamps long before the logs and the episodes."""
-    start: str = summary["from"]
-    if not start or not summary.get("logs_from"):
+    start = summary.start or ""
+    if not start or not summary.logs_from:
         return start
-    onsets = (episode["from"] for episode in summary["episodes"] if episode["from"])
-    first: str = min([summary["logs_from"], *onsets])
-    return first if seconds(start) + CONTEXT_S < seconds(first) <= seconds(summary["to"]) else start
+    onsets = (episode.start for episode in summary.episodes if episode.start)
+    first = min([summary.logs_from, *onsets])
+    return first if seconds(start) + CONTEXT_S < seconds(first) <= seconds(summary.end) else start
 
 
 def covered(summary: Summary) -> str:
     """Return the period that the evidence covers."""
-    if not summary["from"] or not summary["to"]:
+    if not summary.start or not summary.end:
         return "no usable timestamps"
     start = _find_start(summary)
-    length = humanize_duration(seconds(summary["to"]) - seconds(start))
-    length += "; limited to the requested period" * bool(summary.get("cut"))
-    return f"{start[:10]} {start[11:19]} to {Times(summary)(summary['to'])} UTC ({length})"
+    length = humanize_duration(seconds(summary.end) - seconds(start))
+    length += "; limited to the requested period" * bool(summary.cut)
+    return f"{start[:10]} {start[11:19]} to {Times(summary)(summary.end)} UTC ({length})"
 
 
 def read(summary: Summary) -> str:
     """Return the number of files and lines, and their formats."""
-    files = summary["files"]
-    lines = sum(file["lines"] - file["blank"] for file in files)
-    formats = join_names(sorted({name for file in files for name in file["formats"]}))
+    files = summary.files
+    lines = sum(file.lines - file.blank for file in files)
+    formats = join_names(sorted({name for file in files for name in file.formats}))
     return f"{format_count(len(files), 'file')}, {lines:,} line{'s' * (lines != 1)}" + (
         f" ({formats})" if formats else ""
     )
 
 
-def clock_lines(clocks: Sequence[Summary], options: str = "--zone and --year") -> Iterator[str]:
+def clock_lines(clocks: Sequence[Clock], options: str = "--zone and --year") -> Iterator[str]:
     """Describe each clock that was wrong, was stepped or could not be aligned; `options` resolve the last case."""
     for clock in clocks:
-        low, high = clock["offset_s"]
-        if None in (low, high) and "unknown date" in clock.get("why", ""):
-            yield f"{clock['clock']}: its lines have no date; save the log with `kubectl logs --timestamps`"
+        low, high = clock.offset_s
+        if None in (low, high) and "unknown date" in clock.why:
+            yield f"{clock.clock}: its lines have no date; save the log with `kubectl logs --timestamps`"
         elif low is None or high is None:
-            yield f"{clock['clock']}: timestamps could not be converted to UTC; try {options}"
+            yield f"{clock.clock}: timestamps could not be converted to UTC; try {options}"
         elif low > _MIN_OFFSET_S or high < -_MIN_OFFSET_S:
-            yield f"{clock['clock']} is {offset(clock)}"
-        for step in clock["steps"]:
-            by = sum(step["by_s"]) / 2 if None not in step["by_s"] else 0.0
+            yield f"{clock.clock} is {offset(clock)}"
+        for step in clock.steps:
+            by = sum(filter(None, step.by_s)) / 2 if None not in step.by_s else 0.0
             amount = (
                 f" {'forward' if by > 0 else 'back'} by {humanize_duration(abs(round(by, 1)))}" if by else ""
             )
-            at = f" at {step['at'][:19].replace('T', ' ')}" if step["at"] else ""
-            yield f"{clock['clock']} was set{amount}{at}"
+            at = f" at {step.at[:19].replace('T', ' ')}" if step.at else ""
+            yield f"{clock.clock} was set{amount}{at}"
 
 
 def list_zone_warnings(summary: Summary, option: str = "--zone ") -> list[str]:
     """Return the warnings about clocks, and one if tables were read as UTC although the statement is in local time."""
-    warnings = list(summary.get("clock_warnings", ()))
-    zone = selected(summary).get("statement", {}).get("utc_offset", "+00:00")
-    exports = {file["path"] for file in summary["files"] if "csv" in file["formats"]}
+    warnings = list(summary.clock_warnings)
+    zone = summary.selected.statement.utc_offset if summary.selected.statement else "+00:00"
+    exports = {file.path for file in summary.files if "csv" in file.formats}
     names = [
-        clock["clock"]
-        for clock in summary["clocks"]
-        if clock["clock"] in exports and clock["how"] == "assumed"
-        if not any(warning.startswith(clock["clock"]) for warning in warnings)
+        clock.clock
+        for clock in summary.clocks
+        if clock.clock in exports and clock.how == "assumed"
+        if not any(warning.startswith(clock.clock) for warning in warnings)
     ]
     if not names or not re.fullmatch(r"[+-](?!00:00)\d\d:\d\d", zone):
         return warnings
@@ -159,9 +159,9 @@ def list_zone_warnings(summary: Summary, option: str = "--zone ") -> list[str]:
     ]
 
 
-def offset(clock: Summary) -> str:
+def offset(clock: Clock) -> str:
     """Describe a clock's offset. A multiple of half an hour is taken to be an unstated time zone."""
-    low, high = clock["offset_s"]
+    low, high = clock.offset_s
     if low is None or high is None:
         return "unknown"
     if low <= 0 <= high:
@@ -179,35 +179,32 @@ def brief(text: str) -> str:
     return get_first_clause(re.sub(r" \([^()]*\)", "", text))
 
 
-def format_error_suffix(cause: Summary) -> str:
+def format_error_suffix(cause: Cause) -> str:
     """Return the message of a cause whose name says only that an error repeats; else an empty string."""
-    if cause.get("fault") != "errors-repeat" or not cause.get("quote"):
+    if cause.fault != "errors-repeat" or not cause.quote:
         return ""
-    return f': "{shorten_text(extract_message(cause["quote"]["text"]), _MAX_ERROR_LENGTH)}"'
+    return f': "{shorten_text(extract_message(cause.quote.text), _MAX_ERROR_LENGTH)}"'
 
 
-def cause_line(cause: Summary, *, first: bool = False) -> str:
+def cause_line(cause: Cause, *, first: bool = False) -> str:
     """Return a cause's name and confidence. If a symptom ranks `first`, its cause is unknown."""
-    if cause.get("confidence") == CONFIRMED:
-        return f"{cause['name']} (stated by the operator)"
-    role = f"symptom{' (cause unknown)' * first}: " if cause.get("role") == "symptom" else ""
-    return f"{role}{cause['name']}" + (
-        f" ({cause['confidence']} confidence)" if "confidence" in cause else ""
-    )
+    if cause.confidence == CONFIRMED:
+        return f"{cause.name} (stated by the operator)"
+    role = f"symptom{' (cause unknown)' * first}: " if cause.role == "symptom" else ""
+    return f"{role}{cause.name}" + (f" ({cause.confidence} confidence)" if cause.confidence else "")
 
 
-def list_confirmed(ranking: Summary) -> list[Summary]:
+def list_confirmed(ranking: Ranking) -> list[Cause]:
     """Return the causes that the operator confirmed or wrote. They lead the ranking."""
-    return [cause for cause in ranking["causes"] if cause.get("confidence") == CONFIRMED]
+    return [cause for cause in ranking.causes if cause.confidence == CONFIRMED]
 
 
 def missing(known: Summary) -> Iterator[str]:
     """Describe the files that could not be read or were only partly parsed."""
-    for file in known["unread"]:
-        yield f"{file['path']} {file['why']}"
-    for file in known["files"]:
-        for error, count in file.get("parser_errors", {}).items():
-            yield f"{file['path']}: {format_count(count, 'parser exception')} ({error})"
-    for file in sorted(known["files"], key=lambda file: -file["not_understood"]):
-        if file["not_understood"]:
-            yield f"{file['path']}: {file['not_understood']:,} of {file['lines'] - file['blank']:,} lines unparsed"
+    yield from (f"{file.path} {file.why}" for file in known.unread)
+    for file in known.files:
+        for error, count in file.parser_errors.items():
+            yield f"{file.path}: {format_count(count, 'parser exception')} ({error})"
+    for file in sorted(known.files, key=lambda file: -file.not_understood):
+        if file.not_understood:
+            yield f"{file.path}: {file.not_understood:,} of {file.lines - file.blank:,} lines unparsed"
