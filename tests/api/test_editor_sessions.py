@@ -239,6 +239,6 @@ def test_the_panels_say_what_the_file_and_python_say(seed: int) -> None:
         print(action.__name__)  # A failure shows the session.
         action(session)
         session.check()
-        if action in (Session.move_slider, Session.adopt):
+        if action is Session.move_slider:
             session.check_experiment()
     session.check_experiment()

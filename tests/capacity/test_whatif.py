@@ -58,6 +58,11 @@ def test_added_workers_run_second_replicas() -> None:
     assert not [f for f in review(expanded) if f.rule == "machine-overcommitted"]
 
 
+def test_an_added_worker_copies_one_that_serves() -> None:
+    tron = replace(reference().workload("tron"), machines=("worker-2", "worker-3"))
+    assert apply_change(reference().with_component(tron), Change(workers=1)).workload("tron").replicas == 2
+
+
 def test_second_replica_removes_machine_downtime() -> None:
     """The worker's downtime becomes negligible. That of the data centre and its uplink remains."""
     before, after = (

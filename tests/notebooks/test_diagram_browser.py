@@ -105,6 +105,24 @@ def test_zone_is_failed_and_the_design_fixed_and_saved(lab: JupyterLabServer, ta
         assert find_axe_violations(tab, OUTPUT) == []
 
 
+@pytest.mark.nightly
+def test_a_double_click_only_asks_and_ctrl_s_saves_the_notebook(lab: JupyterLabServer, tab: Any) -> None:
+    panel = tab.locator(EDITOR).first
+    (taken := lab.root / "taken.yaml").write_text("# mine\n")
+    panel.get_by_label("file").fill(taken.name)
+    panel.get_by_role("button", name="Save").dblclick(delay=150)
+    expect(panel.get_by_role("button", name="Confirm")).to_be_visible()
+    assert taken.read_text() == "# mine\n"
+    panel.get_by_role("button", name="Confirm").dblclick(delay=150)
+    expect(panel.get_by_role("link", name=taken.name)).to_be_visible()
+
+    notebook = lab.root / "diagram.ipynb"
+    saved_ns = notebook.stat().st_mtime_ns
+    find_component(panel, "cp-2").click(modifiers=["Shift"])
+    find_component(panel, "cp-2").press("Control+s")
+    wait_until(lambda: notebook.stat().st_mtime_ns > saved_ns, 30, "saving the notebook")
+
+
 def test_the_effect_of_a_click_is_beside_the_diagram_and_in_view(tab: Any) -> None:
     panel = tab.locator(EDITOR).nth(1)
     chains, verdicts = panel.locator("table.meshlab-chains"), panel.locator("table.meshlab-verdicts")

@@ -121,7 +121,7 @@ def _format_requests(row: LossRow) -> tuple[str, ...]:
     if row.load is None:
         return rate, "unknown", "unknown", "unknown"
     p99 = milliseconds(row.measure_p99_s()) if row.state is State.UP else "–"
-    return rate, f"{100 * row.load:,.0f} %", format_failed_share(row.failed_fraction), p99
+    return rate, f"{100 * row.load:,.0f} %", format_failed_share(round(row.failed_fraction, 5)), p99
 
 
 def _render_changed_rows(

@@ -215,8 +215,8 @@ class WhatIfPanel(Panel):
             "workers": widgets.IntSlider(min=0, max=MAX_EXTRA_WORKERS, description="extra workers"),
         }
         for name, slider in self._sliders.items():
-            slider.style.description_width = "190px"
-            slider.layout.width = "460px"
+            slider.style.description_width = "220px"
+            slider.layout.width = "490px"
             slider.observe(lambda change, name=name: self._on_slider_change(name, change["new"]), "value")
         reset_button = _create_button("Reset", "end the experiment", self.reset)
         self._adopt_button = _create_button(

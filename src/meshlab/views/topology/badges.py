@@ -114,6 +114,8 @@ def _list_services(topology: Topology, card: Card, states: Mapping[str, State]) 
         elif description := describe_replicas(topology, workload, names, states):
             label, state = description
             badges.append(_make_state_badge(f"{title}: {label}", state))
+        elif set(names).isdisjoint(workload.machines[: workload.replicas]):
+            badges.append(Badge(f"{title}: spare", _PLAIN_FILL, style.TEXT_COLOUR))
         else:
             badges.append(Badge(title, *style.BADGE_COLOURS[workload.role]))
     return badges

@@ -155,13 +155,14 @@ def select_workloads(topology: Topology) -> list[str]:
 def draw_other_components(canvas: Canvas, names: Sequence[str]) -> None:
     """List components as small boxes below the services."""
     width = canvas.layout.sizes.list_column_width - 0.06
+    kinds = list_common_causes(canvas.topology)
     for index, name in enumerate(names):
         x, y = _locate_list_entry(canvas, canvas.layout.components_y, index)
-        draw_component_box(canvas, name, Box(x, y - 0.115, width, 0.23))
+        draw_component_box(canvas, name, Box(x, y - 0.115, width, 0.23), kinds.get(name, ""))
 
 
-def draw_component_box(canvas: Canvas, name: str, box: Box) -> None:
-    """Draw a small clickable box with a component's name and, unless it is healthy, its state."""
+def draw_component_box(canvas: Canvas, name: str, box: Box, kind: str = "") -> None:
+    """Draw a small clickable box with a component's `kind` and name and, unless it is healthy, its state."""
     y = box.y + box.height / 2
     state = canvas.states.get(name, State.UP)
     is_healthy = state is State.UP
@@ -169,7 +170,8 @@ def draw_component_box(canvas: Canvas, name: str, box: Box) -> None:
     fill = canvas.get_fill(name, style.BACKGROUND_COLOUR)
     canvas.add(Rectangle(box, fill, edge, 0.6 if is_healthy else 1.8, 0.05))
     chip_left = canvas.add_chip(box.right - 0.04, y, name, None if is_healthy else state)
-    canvas.add_text(box.x + 0.07, y, truncate_name(name, chip_left - box.x - 0.09, 7), 7)
+    label = f"{kind} {name}".lstrip()
+    canvas.add_text(box.x + 0.07, y, truncate_name(label, chip_left - box.x - 0.09, 7), 7)
     canvas.add_target(name, box, primary=all(target.name != name for target in canvas.targets))
 
 

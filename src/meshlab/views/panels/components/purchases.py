@@ -11,10 +11,12 @@ from meshlab.views.panels.components.panel import render_collapsed
 
 
 def render_purchases(topology: Topology, horizon: float, growth: float) -> str:
-    """Return the first limit as HTML that expands to the orders within `horizon` seconds, the total and the savings."""
+    """Return HTML that expands to the first limit, the orders within `horizon` seconds, the total and the savings."""
     sizing = size_workers(topology, horizon=horizon, growth=growth)
     schedule = build_schedule(sizing)
     lines = [*(map(str, schedule.orders) if schedule.orders else sizing.fix_lines), *schedule.notes]
     lines.append(find_savings(topology, sizing.day, horizon, growth=growth).summary)
-    summary = f"{sizing.headroom.answer}. Orders ({len(schedule.orders)}) and savings"
-    return keep_dates_whole(render_collapsed(summary, [f"{line}." for line in lines]))
+    summary = f"Orders ({len(schedule.orders)}) and savings"
+    return keep_dates_whole(
+        render_collapsed(summary, [f"{line}." for line in (sizing.headroom.answer, *lines)])
+    )
