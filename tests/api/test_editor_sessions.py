@@ -206,7 +206,7 @@ class Session:
         horizon = f"{self.sliders['months']}mo"
         title = tried.capacity(horizon=horizon, growth=self.sliders["growth"], samples=100).title
         assert self.editor.settle()
-        assert title.replace("`", "") in to_text(self.what_if._results.value)
+        assert title.replace("`", "") in to_text(self.what_if._verdict.value)
 
 
 ACTIONS = (

@@ -59,8 +59,8 @@ def test_added_workers_run_second_replicas() -> None:
 
 
 def test_an_added_worker_copies_one_that_serves() -> None:
-    tron = replace(reference().workload("tron"), machines=("worker-2", "worker-3"))
-    assert apply_change(reference().with_component(tron), Change(workers=1)).workload("tron").replicas == 2
+    cluster = reference().with_component(replace(reference().workload("tron"), starts="2099-01-01"))
+    assert apply_change(cluster, Change(workers=1)).workload("ethereum").replicas == 2
 
 
 def test_second_replica_removes_machine_downtime() -> None:

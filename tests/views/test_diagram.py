@@ -187,3 +187,9 @@ def test_time_slider_shows_only_known_states() -> None:
     assert diagram.scene["causes"] == {"etcd": "master-1 is silent"}
     diagram.time = 60.0
     assert diagram.scene["states"] == {"etcd": "◇ no-leader"}
+
+
+def test_a_chain_that_starts_later_is_not_drawn_as_a_replica() -> None:
+    panel = meshlab.reference().update("tron", starts="2099-01-01").fail().widget()
+    panel.widget()
+    assert "Tron: planned" in list_texts(panel.diagram)

@@ -20,7 +20,6 @@ from meshlab.views.panels.failures import FailurePanel
 from meshlab.views.panels.scenarios import ScenarioPanel, ScenarioRequest
 from meshlab.views.panels.validation import ValidationPanel
 from meshlab.views.panels.whatif import WhatIfPanel
-from meshlab.views.whatif_tables import render_result
 from support.diagram import click
 
 TIMEOUT_S = 60.0
@@ -136,7 +135,7 @@ def test_concurrent_slider_changes_all_apply(cluster: Topology) -> None:
         )
         assert panel.change == Change(pytest.approx(1.0 + 0.1 * iteration), iteration, 1.0, iteration % 3)
     assert panel.settle()
-    assert panel._results.value == render_result(panel.answer, panel.base)
+    assert panel._verdict.value + panel._tables.value == panel.html()
 
 
 def test_concurrent_failure_toggles_all_apply(cluster: Topology) -> None:

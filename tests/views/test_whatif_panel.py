@@ -27,7 +27,7 @@ from meshlab.views.panels.whatif import WhatIfPanel
 from meshlab.views.plots.plan_figures import HOP_STYLES, get_figure_factories
 from meshlab.views.plots.plan_files import write_plans
 from meshlab.views.state_badges import render_png
-from meshlab.views.whatif_tables import get_verdict, render_result
+from meshlab.views.whatif_tables import get_verdict
 from support.clock import WAIT_TIMEOUT_S
 
 
@@ -66,7 +66,7 @@ def test_sliders_update_affected_results(cluster: Topology) -> None:
     def move(slider: str, value: float) -> str:
         panel._sliders[slider].value = value
         assert panel.settle()
-        return panel._results.value
+        return panel._tables.value
 
     assert years(panel.base.resources[0].days_left.mid / 2) in move("growth", 2.0)
     assert "within 120 months" in move("months", 120)
@@ -100,7 +100,7 @@ def test_traffic_loads_the_chains_which_come_first(redundant_cluster: Topology) 
     verdict, markup = get_verdict(panel.answer), panel.html()
     assert verdict.symbol == "✖" and "tron" in verdict.text
     assert "50 → 200" in markup and "17 % → 67 %" in markup
-    assert re.findall('<table[^>]* class="([a-z-]+)', markup)[:2] == ["meshlab-chains", "meshlab-peak"]
+    assert re.findall('<table[^>]* class="([a-z-]+)', markup)[:2] == ["meshlab-peak", "meshlab-chains"]
     with pytest.raises(InputError, match="at least 1"):
         panel.set_sliders(traffic=0.5)
 
@@ -118,7 +118,7 @@ def test_sliders_follow_programmatic_changes(cluster: Topology) -> None:
     panel.reset()
     assert [slider.value for slider in panel._sliders.values()] == [1.0, 1.0, 24, pytest.approx(4.0), 0]
     assert panel.settle()
-    assert panel._results.value == render_result(panel.base, panel.base) and panel.answer == panel.base
+    assert panel._verdict.value + panel._tables.value == panel.html() and panel.answer == panel.base
 
 
 def test_superseded_requests_are_skipped() -> None:

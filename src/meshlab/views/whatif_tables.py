@@ -77,23 +77,28 @@ def list_warnings(result: EvaluatedDesign) -> list[Statement]:
     return warnings
 
 
-def render_result(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
-    """Render the results as HTML, showing the baseline wherever it differs."""
+def render_verdict(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
+    """Render what is quick to compute: the verdict, the warnings, and the chains' requests at the peak."""
+    verdict, *warnings = (
+        f"{symbol} {render_message(text)}." for symbol, text in (get_verdict(result), *list_warnings(result))
+    )
+    return (
+        f'<p class="meshlab-answer" aria-live="polite" style="max-width:70em">{verdict}</p>'
+        f'<p style="max-width:70em">{"<br>".join(warnings)}</p>{_render_requests(result, baseline)}'
+    )
+
+
+def render_tables(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
+    """Render the other results, showing the baseline wherever it differs."""
     tables = (
         render_chains(result.chains, baseline.chains),
-        _render_requests(result, baseline),
         _render_pools(result) + _render_capacity(result, baseline),
         _render_latency(result, baseline),
         _render_availability(result, baseline),
         _render_cost(result, baseline),
     )
     cells = "".join(f'<div style="margin:0 28px 12px 0">{table}</div>' for table in tables if table)
-    verdict, *warnings = (
-        f"{symbol} {render_message(text)}." for symbol, text in (get_verdict(result), *list_warnings(result))
-    )
     return (
-        f'<p class="meshlab-answer" aria-live="polite" style="max-width:70em">{verdict}</p>'
-        f'<p style="max-width:70em">{"<br>".join(warnings)}</p>'
         f'<div style="display:flex;flex-wrap:wrap;align-items:flex-start">{cells}</div>'
         f'<p style="opacity:.75;margin:0">{_LEGEND}</p>'
     )

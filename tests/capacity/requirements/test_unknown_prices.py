@@ -20,7 +20,7 @@ from meshlab.model.spec import dump, reference
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.preview import summarize_plan
 from meshlab.provision.run.approval_summary import format_approval_summary
-from meshlab.views.whatif_tables import render_result
+from meshlab.views.whatif_tables import render_tables, render_verdict
 from support.searches import get_designs
 
 MISSING = "EC2 m7a.xlarge"
@@ -84,7 +84,7 @@ def test_design_adding_unpriced_items_is_rejected(unpriced_cluster: Topology, tm
 
 def test_panel_names_unpriced_items(unpriced_cluster: Topology) -> None:
     result = EvaluatedDesign(resolve(unpriced_cluster), Conditions(24 * MONTH, samples=200))
-    html = render_result(result, result)
+    html = render_verdict(result, result) + render_tables(result, result)
     assert "at least" in html and MISSING in html
 
 

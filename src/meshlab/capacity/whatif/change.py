@@ -62,8 +62,9 @@ def apply_change(topology: Topology, change: Change) -> Topology:
     if change.distance != 1:
         for link in list_inter_site_links(topology):
             variant = variant.with_component(replace(link, latency=link.latency.scaled(change.distance)))
-    spares = {name for workload in topology.workloads for name in workload.machines[workload.replicas :]}
-    templates = [worker for worker in reversed(topology.workers) if worker.name not in spares]
+    reserved = {name for workload in resolve(topology).planned for name in workload.machines}
+    workers = topology.workers[::-1]
+    templates = [worker for worker in workers if worker.name not in reserved] or list(workers)
     for index in range(change.workers if templates else 0):
         variant = _clone_worker(variant, templates[index % len(templates)])
     return variant

@@ -24,7 +24,7 @@ from meshlab.views.panels.components.panel import Panel, synchronized
 from meshlab.views.panels.components.purchases import render_purchases
 from meshlab.views.progress_bar import render_progress_bar
 from meshlab.views.state_badges import render_status
-from meshlab.views.whatif_tables import get_verdict, render_result
+from meshlab.views.whatif_tables import get_verdict, render_tables, render_verdict
 
 if TYPE_CHECKING:
     from meshlab.capacity.progress import Progress
@@ -152,7 +152,7 @@ class WhatIfPanel(Panel):
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
-        return render_result(self.answer, self.base)
+        return render_verdict(self.answer, self.base) + render_tables(self.answer, self.base)
 
     def export(
         self,
@@ -227,13 +227,18 @@ class WhatIfPanel(Panel):
         )
         self._status = widgets.HTML()
         buttons = [reset_button, self._adopt_button, self._export_button]
-        self._outputs = BackgroundOutputs(lambda experiment: render_result(*experiment), _render_orders)
-        self._results, orders = self._outputs.widgets
+        self._outputs = BackgroundOutputs(
+            lambda experiment: render_verdict(*experiment),
+            lambda experiment: render_tables(*experiment),
+            _render_orders,
+        )
+        self._verdict, self._tables, orders = self._outputs.widgets
         self._refresh()
         return [
             *self._sliders.values(),
             widgets.HBox([*buttons, self._status], layout={"flex_flow": "row wrap"}),
-            self._results,
+            self._verdict,
+            self._tables,
             orders.add_class("meshlab-purchases"),
         ]
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from meshlab.model import State, Topology
 from meshlab.model.components import LoadBalancer
 from meshlab.model.profiles import PROFILES
+from meshlab.model.resolved_design import resolve
 from meshlab.views import style
 from meshlab.views.topology.pools import Card
 from meshlab.views.topology.replicas import describe_replicas
@@ -114,8 +115,8 @@ def _list_services(topology: Topology, card: Card, states: Mapping[str, State]) 
         elif description := describe_replicas(topology, workload, names, states):
             label, state = description
             badges.append(_make_state_badge(f"{title}: {label}", state))
-        elif set(names).isdisjoint(workload.machines[: workload.replicas]):
-            badges.append(Badge(f"{title}: spare", _PLAIN_FILL, style.TEXT_COLOUR))
+        elif workload.starts and workload in resolve(topology).planned:
+            badges.append(Badge(f"{title}: planned", _PLAIN_FILL, style.TEXT_COLOUR))
         else:
             badges.append(Badge(title, *style.BADGE_COLOURS[workload.role]))
     return badges
