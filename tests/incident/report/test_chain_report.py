@@ -15,6 +15,7 @@ from meshlab.incident.report.episode.facts import collect_facts
 from meshlab.incident.report.episode.replay import NotSimulated, simulate_cause
 from meshlab.incident.report.from_logs.replicas import list_outages
 from meshlab.incident.summary.written import Written
+from meshlab.views.plots.incident_overview import plot_overview
 from meshlab.views.plots.lag import plot_lags
 
 START = datetime(2026, 9, 14, 9, tzinfo=UTC)
@@ -84,6 +85,8 @@ def test_report_has_the_outage_its_repair_and_a_prevention(tmp_path):
     )
     facts = collect_facts(incident, summary, NotSimulated("not tested here"))
     timeline = build_report(facts).timeline
+    rows = plot_overview(facts, timeline.response).axes[0].get_yticklabels()
+    assert "ethereum-0-0" in [row.get_text() for row in rows]
     assert [entry.label for entry in timeline.entries if entry in timeline.chosen] == [
         "Cause",
         "Replica",

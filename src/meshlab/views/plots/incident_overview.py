@@ -81,7 +81,7 @@ def _iter_observed(facts: ReportFacts) -> Iterator[_Bar]:
     if (epoch := impact.timeline.epoch) is None:
         return
     failed = {service.service for service in impact.services if service.failures}
-    failed |= {replica["replica"] for replica in facts.replicas}
+    failed |= {replica.replica for replica in facts.replicas}
     for interval in sorted(impact.timeline.intervals, key=lambda interval: -interval.state.severity):
         if interval.state is not State.UP and interval.component not in failed:
             kind = "degraded" if interval.state.serving else "unavailable"
