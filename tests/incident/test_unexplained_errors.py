@@ -8,6 +8,7 @@ from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.pipeline import analyse_files
 from meshlab.incident.summary.records import Summary
 from meshlab.incident.summary.serialization import from_json
+from support.log_reports import build_log_report, render_markdown
 
 TIMESTAMP_TEMPLATE = "2026-05-02T03:00:{:02}.000Z"
 
@@ -47,3 +48,12 @@ def test_lines_cited_by_findings_are_excluded(tmp_path: Path) -> None:
 
 def test_info_lines_are_not_listed(tmp_path: Path) -> None:
     assert summarize_log(tmp_path, make_line(0, "info", "bread"))["unexplained"] == []
+
+
+def test_post_mortem_of_an_unknown_cause_quotes_the_decisive_line(tmp_path: Path) -> None:
+    cold = [make_line(second, "error", f"loaf {second} is cold") for second in range(1, 9)]
+    (tmp_path / "oven.log").write_text("".join(cold))
+    result = analyse_files([tmp_path / "oven.log"], tmp_path / "incident")
+    page = render_markdown(build_log_report(result.incident, result.summary))
+    cause = page.partition("## Cause")[2].partition("\n## ")[0]
+    assert "The cause is unknown." in cause and "loaf 1 is cold" in cause

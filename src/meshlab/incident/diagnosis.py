@@ -19,7 +19,7 @@ from meshlab.incident.advise.actions import build_advice, build_check_command
 from meshlab.incident.detect.capture import Capture
 from meshlab.incident.detect.chains.replicas import ReplicaHistory
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
-from meshlab.incident.detect.formatting import format_count, summarize_names
+from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, serialize_citation
 from meshlab.incident.detect.vault.pods import find_vault_pod
 from meshlab.incident.episodes.baseline import GAP_S, Baseline, Burst
@@ -38,6 +38,7 @@ from meshlab.incident.rank.hypotheses import (
     SURE,
     EpisodeRanking,
     Hypothesis,
+    describe_cause,
     estimate_no_fault,
     rank_episode,
     suspicion,
@@ -574,31 +575,3 @@ class _DiagnosisWriter:
         }
         self._quotes.append((error, "raw", burst.place))
         return error
-
-
-def describe_cause(cause: Hypothesis) -> str:
-    """Return the name under which a cause is shown."""
-    root = cause.root
-    if root and cause.lead.finding is root.finding:
-        return root.name
-    title = _describe_fault(cause)
-    if root is None or cause.is_dependency or root.lead.layer != "workload":
-        return title
-    is_named = any(failure.check.name in title for failure in root.failures)
-    return title if is_named else f"{root.lead.label}: {title}"
-
-
-def _describe_fault(cause: Hypothesis) -> str:
-    lead = cause.lead
-    assert lead.fault is not None
-    other_component_count = len({signal.component for signal in cause.signals}) - 1
-    program = lead.finding.details.get("program", "") if lead.finding else ""
-    title = lead.fault.describe(lead.component, program)
-    replicas = {
-        signal.finding.details.get("replica", "")
-        for signal in cause.signals
-        if signal.finding and signal.component == lead.component
-    }
-    if names := sorted(replicas - {"", lead.component}):
-        title = f"{summarize_names(names)}: {title}"
-    return title + (f" (and {other_component_count} more)" if other_component_count else "")

@@ -65,7 +65,7 @@ def build_check_command(
 def build_fault_advice(
     fault: FaultDefinition, component: str, topology: Topology | None = None, *, confirmed: bool = False
 ) -> dict[str, Any]:
-    """Return `build_advice` for a simulated or user-stated fault. `confirmed` includes the destructive steps."""
+    """Return `build_advice` for a fault without a finding. `confirmed` includes the destructive steps."""
     if topology is None:
         return _render_advice(fault, component, {}, confirmed)
     evidence = Evidence((), topology)

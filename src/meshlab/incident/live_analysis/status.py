@@ -14,11 +14,10 @@ from meshlab.incident.collect.observe.samples import WatchSamples
 from meshlab.incident.collect.observe.timeline_builder import describe_observer_overload
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.detect.observations import detect_recorded_findings
-from meshlab.incident.diagnosis import describe_cause
 from meshlab.incident.episodes.grouping import Episode
 from meshlab.incident.episodes.probed import build_probed_signal
 from meshlab.incident.live_analysis.blackouts import find_blackouts, is_blackout_ongoing
-from meshlab.incident.rank.hypotheses import Hypothesis, rank_episode
+from meshlab.incident.rank.hypotheses import Hypothesis, describe_cause, rank_episode
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.model import State, Timeline, Topology
 

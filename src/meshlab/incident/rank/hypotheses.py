@@ -13,7 +13,7 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from meshlab.incident.catalogue.interface import INTERMEDIATE_PRIOR
-from meshlab.incident.detect.formatting import format_count
+from meshlab.incident.detect.formatting import format_count, summarize_names
 from meshlab.incident.detect.interface import Evidence, IncidentFinding
 from meshlab.incident.detect.shifts import measure_finding
 from meshlab.incident.episodes.baseline import GAP_S
@@ -264,3 +264,31 @@ def _list_doubts(hypothesis: Hypothesis, best: Hypothesis) -> Iterator[str]:
         yield "it is also logged in normal operation"
     if hypothesis.probability < best.probability / 2:
         yield "another cause fits better"
+
+
+def describe_cause(cause: Hypothesis) -> str:
+    """Return the name under which a cause is shown."""
+    root = cause.root
+    if root and cause.lead.finding is root.finding:
+        return root.name
+    title = _describe_fault(cause)
+    if root is None or cause.is_dependency or root.lead.layer != "workload":
+        return title
+    is_named = any(failure.check.name in title for failure in root.failures)
+    return title if is_named else f"{root.lead.label}: {title}"
+
+
+def _describe_fault(cause: Hypothesis) -> str:
+    lead = cause.lead
+    assert lead.fault is not None
+    other_component_count = len({signal.component for signal in cause.signals}) - 1
+    program = lead.finding.details.get("program", "") if lead.finding else ""
+    title = lead.fault.describe(lead.component, program)
+    replicas = {
+        signal.finding.details.get("replica", "")
+        for signal in cause.signals
+        if signal.finding and signal.component == lead.component
+    }
+    if names := sorted(replicas - {"", lead.component}):
+        title = f"{summarize_names(names)}: {title}"
+    return title + (f" (and {other_component_count} more)" if other_component_count else "")

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.base.reporting.blocks import Section, Statement
+from meshlab.incident.report.from_logs.content import Quote
 from meshlab.incident.summary.causes import Ranking, RejectedCause
 from meshlab.incident.summary.evidence import Replica
 from meshlab.incident.summary.written import Written
@@ -87,6 +88,8 @@ class ReportFacts:
         The team's time, for the two pages.
     cause_notes
         What followed from the first cause, and what it does not explain.
+    unexplained
+        The decisive lines if the cause is unknown.
     details
         The sections about the counterfactuals, the replay and the evidence.
     simulations
@@ -117,6 +120,7 @@ class ReportFacts:
     milestones: tuple[Milestone, ...]
     clock: TeamClock
     cause_notes: tuple[Statement, ...]
+    unexplained: tuple[Quote, ...]
     actions: tuple[Action, ...]
     details: tuple[Section, ...]
     simulations: Mapping[str, str]

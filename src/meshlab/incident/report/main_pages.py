@@ -215,6 +215,7 @@ def _explain_cause(facts: ReportFacts) -> Iterator[Paragraph]:
         yield Statement(f"Ruled out by the team: {'; '.join(cause.name for cause in rejected)}.")
     for cause in confirmed or ranking.causes[:1]:
         yield from _show_evidence(cause)
+    yield from _quote(facts.unexplained)
 
 
 def _show_evidence(cause: Cause) -> Iterator[Paragraph]:
@@ -227,8 +228,11 @@ def _show_evidence(cause: Cause) -> Iterator[Paragraph]:
     if cause.evidence_chosen:
         yield from (Code(format_log_line(line.raw), (line.location,)) for line in cause.supporting)
     else:
-        for quote in content.quotes(cause)[:MAX_QUOTES]:
-            yield Code(shorten_text(quote.text, MAX_QUOTE_LENGTH), (quote.place,))
+        yield from _quote(content.quotes(cause))
+
+
+def _quote(quotes: Sequence[content.Quote]) -> list[Code]:
+    return [Code(shorten_text(quote.text, MAX_QUOTE_LENGTH), (quote.place,)) for quote in quotes[:MAX_QUOTES]]
 
 
 def _choose_actions(facts: ReportFacts) -> list[Action]:

@@ -39,7 +39,7 @@ from meshlab.incident.report.episode.replay import (
 from meshlab.incident.report.facts import WRITTEN, Milestone, ReportFacts
 from meshlab.incident.report.formatting import find_indirect_outages
 from meshlab.incident.report.from_logs.changes import get_trigger, list_capture_warnings
-from meshlab.incident.report.from_logs.content import shifts
+from meshlab.incident.report.from_logs.content import quote_unexplained, shifts
 from meshlab.incident.report.from_logs.lanes import build_lanes
 from meshlab.incident.report.from_logs.replicas import list_outages
 from meshlab.incident.report.from_logs.summary import (
@@ -122,6 +122,7 @@ def collect_facts(
             *_describe_cause(summary),
             *(list_observer_caveats(incident.topology, recording) if recording else ()),
         ),
+        unexplained=tuple(quote_unexplained(summary.selected)),
         actions=list_actions(incident, summary, simulation),
         details=list_detail_sections(incident, summary, impacts, simulation, lanes),
         simulations=replayed.descriptions if replayed else {},
