@@ -108,7 +108,7 @@ class RepeatedEntries:
         entries = [entry for entry in records if isinstance(entry, LocatedRecord)]
         notes: list[Note] = []
         if any(entry.record.kind == "note" for entry in entries):
-            with suppress(InputError):  # `collect_entries` reports notes that cannot be dated.
+            with suppress(InputError):  # `add_entries` reports notes that cannot be dated.
                 notes = read_notes(source.path, near=near, zone=zone)
         keys: list[Hashable] = [_identify_page_event(entry.record) for entry in entries]
         if len(notes) == len(entries):
