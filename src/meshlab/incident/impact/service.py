@@ -14,6 +14,7 @@ from meshlab.incident.impact.client_failures import describe_failures, measure_d
 from meshlab.incident.impact.logs import TIME_RESOLUTION_S
 from meshlab.incident.impact.spans import Disagreement, Period, Source, Span
 from meshlab.incident.summary.evidence import ClientFailure
+from meshlab.incident.summary.serialization import to_json
 from meshlab.model import State
 
 if TYPE_CHECKING:
@@ -289,7 +290,7 @@ class Impact:
             "resolution_s": self.resolution_s,
             "disagreements": [asdict(disagreement) for disagreement in self.disagreements],
             "proof": list(self.proof),
-            "client_failures": list(self.client_failures),
+            "client_failures": to_json(self.client_failures),
         }
 
     def _iter_clauses(self) -> Iterator[str]:

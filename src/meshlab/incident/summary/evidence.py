@@ -161,7 +161,7 @@ class Replica:
 
 @dataclass(frozen=True)
 class ClientFailure:
-    """A period in which the requests of a program to a service kept failing."""
+    """A period in which a program's requests to a service kept failing. `select_client_failures` sets `ongoing`."""
 
     service: str
     program: str
@@ -171,7 +171,7 @@ class ClientFailure:
     duration_s: float
     errors: int
     proof: tuple[str, ...]
-    ongoing: bool = field(default=False, metadata=OPTIONAL)
+    ongoing: bool | None = field(default=None, metadata=OPTIONAL)
 
 
 @dataclass(frozen=True)
