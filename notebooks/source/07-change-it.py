@@ -2,17 +2,22 @@
 # # How do I change it while it serves?
 #
 # This notebook changes the emulated cluster, so [bring it up](06-bring-it-up.ipynb) first. Nothing happens
-# until you approve it. For a real cluster, bind and plan as in the bring-up, and stop before the drill.
+# until you approve it. For a real cluster, bind and plan as in the bring-up, and leave out the drill.
+# You can run all cells again at any moment, also after a kernel restart. Nothing is done twice.
 
 # %% tags=["varies"]
 import meshlab
 
 cluster = meshlab.load()
 live = cluster.emulate()
-live.status()
+
+machine = [*cluster.control_plane, *cluster.workers][-1].name
+drill = live.drill(machine=machine, folder="../out/drill")
+drill if drill.faults else live.status()
 
 # %% [markdown]
-# Start a change only while everything is up: it takes away some redundancy while it runs.
+# Start a change only while everything is up: it takes away some redundancy while it runs. If the drill below has left
+# a fault, its panel appears here: press **Heal**, and run all cells again once the machine is back.
 #
 # ## Upgrade a client
 #
@@ -53,7 +58,6 @@ plan.run.checks()
 # 10 requests a second to each chain, as its Service routes them. First predict the outcome at your peak:
 
 # %% tags=["varies"]
-machine = [*cluster.control_plane, *cluster.workers][-1].name
 cluster.simulate(fail=machine, duration="2m", replicates=20)
 
 # %% [markdown]
@@ -61,8 +65,7 @@ cluster.simulate(fail=machine, duration="2m", replicates=20)
 # Use an idle computer: on a busy one, probes time out.
 
 # %% tags=["varies"]
-drill = live.drill(machine=machine, folder="../out/drill")
-drill
+drill  # Only its button injects the fault.
 
 # %% [markdown]
 # The notebook stops here until there is a recording.

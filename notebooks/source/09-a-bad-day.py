@@ -4,8 +4,10 @@
 # A worker of the emulated cluster dies for good, and you replace it. [Bring the cluster up](06-bring-it-up.ipynb)
 # first.
 #
-# This cell cuts the power of the last node. For a real cluster, bind as in the bring-up, name the dead machine, and
-# leave out the lines with `drill`.
+# The red button cuts the power of the last node. For a real cluster, bind as in the bring-up, name the dead machine,
+# and leave out the lines with `drill`.
+#
+# You can run all cells again at any moment, also after a kernel restart. Nothing is done twice.
 
 # %% tags=["varies"]
 import meshlab
@@ -14,8 +16,11 @@ cluster = meshlab.load()
 live = cluster.emulate()
 
 machine = [*cluster.control_plane, *cluster.workers][-1].name
-drill = live.drill(machine=machine)
-drill.inject()
+drill = live.drill(machine=machine, duration=None)
+drill
+
+# %% tags=["varies"]
+drill.require_fault()
 live.status()
 
 # %% [markdown]
@@ -41,8 +46,8 @@ retirement
 # %% [markdown]
 # The plan names any data that goes with the machine, and where another copy is. If there is none, that data is lost.
 #
-# Type the approval phrase with any `wipe` words, and press **Run all**. The notebook stops after each panel until it
-# shows *Done*. Then continue from the next cell: a rerun from the top cuts the power again.
+# Type the approval phrase, and press **Run all**. Press it again to confirm each irreversible step. The notebook stops
+# after each panel until it shows *Done*.
 
 # %% tags=["varies"]
 retirement_panel = retirement.widget()
@@ -51,22 +56,23 @@ retirement_panel
 # %% [markdown]
 # ## Install the new server
 #
-# Boot the new server, and describe it in the spec. This one has empty disks, the same address and more memory. A new
-# address, other disks or [a new name](../docs/operations.md#replace-a-worker) take the same steps.
+# Boot the new server, and describe it in the spec. This one has empty disks, the same address and 512 GiB of memory.
+# A new address, other disks or [a new name](../docs/operations.md#replace-a-worker) take the same steps.
 #
 # If you upgraded a client in the [earlier notebook](07-change-it.ipynb) without saving, this plan also rolls that back.
 
 # %% tags=["varies"]
 retirement_panel.result()
-drill.replace_hardware()
+if drill.faults:  # The old server is still there.
+    drill.replace_hardware()
 
-live = live.update(machine, memory=2 * cluster[machine].memory)
+live = live.update(machine, memory="512GiB")
 plan = live.plan()
 plan
 
 # %% [markdown]
-# Approve this plan too. It installs Talos, and then restores what the machine ran. An emulated chain replica
-# syncs in seconds; the plan above has the estimate for a real one.
+# Approve this plan too. It pauses before it erases the install disk, and then restores what the machine ran.
+# An emulated chain replica syncs in seconds; the plan above has the estimate for a real one.
 
 # %% tags=["varies"]
 panel = plan.widget()

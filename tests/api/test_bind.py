@@ -279,6 +279,21 @@ def test_timeout_means_unreachable_only_if_peers_respond(unresponsive: int, expe
     assert observe(CLUSTER, Snapshot(records)).down == (() if expected == "unknown" else ("master-1",))
 
 
+@pytest.mark.parametrize(("is_silent", "expected"), [(False, "up"), (True, "unknown")])
+def test_a_pod_of_a_machine_that_has_just_died_is_not_up(is_silent: bool, expected: str) -> None:
+    vault = CLUSTER.workload("vault-server")
+    records = []
+    for number, machine in enumerate(map(CLUSTER.machine, vault.machines)):
+        talos = {"no_response": "timeout"} if is_silent and number == 0 else {"stage": "running"}
+        status = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+        records += [
+            system_record("TalosMachine", machine.name, Health("up"), "Talos", **talos),
+            Record("Node", make_node(machine, CLUSTER), "test"),
+            Record("Pod", make_vault_pod(number, machine) | {"status": status}, "test"),
+        ]
+    assert ClusterStatus(CLUSTER, Snapshot(records))[vault.name].state == expected
+
+
 @pytest.mark.parametrize("argument", ["target", "aws", "talos", "kubernetes", "vault", "omni", "state_dir"])
 def test_a_wrong_type_names_the_argument_but_not_the_value(argument: str) -> None:
     with pytest.raises(BindError, match=f"{argument}=.*got dict") as caught:

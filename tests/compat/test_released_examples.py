@@ -32,8 +32,10 @@ _REMOVED_PATTERN = re.compile(r"meshlab site |--(half-width|crews|open-psa)\b")
 _ANNOUNCED_CHANGES = {
     "]\n'degraded'": "]\n'up'",
     "set_sliders(workers=1)\n": "set_sliders(workers=1)\n>>> editor.adopt()\n",
+    'steps["irreversible"]])': 'steps["irreversible"]])[-2:]',
 }
-"""The changelog announces that a chain which fails no requests is up, and that an experiment must be adopted."""
+"""The changelog announces that a chain which fails no requests is up, that an experiment must be adopted, and that
+the erasure of an install disk is irreversible."""
 
 pytestmark = [
     pytest.mark.long,

@@ -42,6 +42,15 @@ class PlanPanel:
         self.node.get_by_text("Ready to run").wait_for()
         return self.press("Next step")
 
+    def approve_by_keyboard(self) -> str:
+        """Type the phrase, tab to Run all and press it."""
+        self.node.get_by_label("Approval").focus()
+        self.page.keyboard.type(self.node.locator(".meshlab-words code").text_content())
+        self.node.get_by_text("Ready to run").wait_for()
+        for key in ("Tab", "Tab", "Tab", "Enter"):
+            self.page.keyboard.press(key)
+        return self._wait_for_stop(-1)
+
     def run_to(self, step: str) -> str:
         self.select(step)
         return self.press("Run to here")

@@ -41,6 +41,7 @@ from meshlab.api.scaffold import init_project
 from meshlab.emulate import lifecycle
 from meshlab.live.target import Target
 from meshlab.provision.state.lease import is_lock_held
+from meshlab.provision.state.records import RecordKind
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
 from support import needs
@@ -170,7 +171,7 @@ def bring_up_in_browser(server: JupyterLabServer, observations: BringUpObservati
         steps = panel.get_by_role("listbox")
         steps.focus()
         tab.keyboard.press("Home")
-        panel.locator(".meshlab-preview", has_text="Check the AWS account").wait_for()
+        panel.locator(".meshlab-preview", has_text="Create the VPC").wait_for()
         observations.unnamed = find_unlabelled_controls(tab, ".meshlab-bringup-panel")
         observations.inaccessible = find_axe_violations(tab, OUTPUT)
         observations.too_wide = find_horizontal_overflow(tab, ".meshlab-bringup-panel")
@@ -186,6 +187,7 @@ def bring_up_in_browser(server: JupyterLabServer, observations: BringUpObservati
         observations.destination = controls.destination()
         observations.pause_button_offsets.append(measure_button_offset(panel, "Pause"))
         observations.stops.append(controls.approve_and_step())
+        panel.get_by_label("Show the unchanged steps").check()
         observations.first_step = controls.row("aws/preflight").text_content()
         observations.stops += [
             controls.run_to("aws/gateway"),
@@ -267,7 +269,7 @@ def test_panel_requires_correct_approval_phrase(browser_run: BringUpObservations
 
 @pytest.mark.browser
 def test_run_stops_at_selected_and_irreversible_steps(browser_run: BringUpObservations) -> None:
-    assert browser_run.stops == ["omni/account", "aws/routes", "omni/cluster", "vault/init"]
+    assert browser_run.stops == ["aws/vpc-dns", "aws/routes", "omni/cluster", "vault/init"]
     assert "passed" in browser_run.first_step
 
 
@@ -324,7 +326,7 @@ def test_a_dead_worker_is_replaced(cluster: BringUpObservations, script: ModuleT
     executed = execute(script, BAD_DAY, cluster.folder)
     assert re.search(
         r"--retire worker-6 --lost worker-6.*Erases /dev/sda on worker-6.*"
-        r"worker-6 is replaced.*\b([1-9]\d*) of \1 checks passed",
+        r"Irreversible: omni/cluster.*worker-6 is replaced.*resync takes.*\b([1-9]\d*) of \1 checks passed",
         json.dumps([cell.get("outputs") for cell in executed.cells]),
     )
     status = meshlab.load(cluster.folder.parent / "cluster.yaml").emulate().status().to_frame()
@@ -355,6 +357,94 @@ def test_plan_notebooks_are_accessible(
         assert {output["ename"] for output in get_outputs(tab) if "ename" in output} <= {"NotYet"}
         PlanPanel(tab).destination()
         assert audit_accessibility(tab, tmp_path) == []
+
+
+def restart_and_run_all(tab: Any) -> str:
+    """Run the notebook from the top in a new kernel. Return the message at which it stops, or an empty one."""
+    tab.evaluate("() => window.jupyterapp.shell.currentWidget.sessionContext.session.kernel.restart()")
+    wait_for_kernel(tab)
+    run_all(tab)
+    assert {output["ename"] for output in get_outputs(tab) if "ename" in output} <= {"NotYet"}, (
+        get_tracebacks(tab)
+    )
+    return "".join(get_tracebacks(tab))
+
+
+def list_injected_faults() -> list[str]:
+    path = lifecycle.state_dir() / "truth.jsonl"
+    entries = map(json.loads, path.read_text().splitlines()) if path.exists() else ()
+    return [entry["fault"] for entry in entries if entry["fault"] != "heal"]
+
+
+def list_irreversible_steps() -> list[str]:
+    """Return each step that erases or removes a machine, as often as it was started."""
+    with Workspace.ensure(Target.embedded(), "hardened").open_journal() as journal:
+        steps = [record.step for record in journal.records() if record.kind is RecordKind.INTENT]
+    return [step for step in steps if step.startswith(("omni/cluster", "omni/member-", "kubernetes/node-"))]
+
+
+def is_verified(tab: Any) -> bool:
+    return bool(re.search(r"\b([1-9]\d*) of \1 checks passed", json.dumps(get_outputs(tab))))
+
+
+@pytest.mark.nightly
+@pytest.mark.browser
+@pytest.mark.timeout(1500)
+def test_the_bad_day_is_rerun_after_each_approval(
+    browser_run: BringUpObservations, server: JupyterLabServer, tmp_path: Path
+) -> None:
+    # A later operation ends the replacement that an earlier test may have made.
+    snapshot = meshlab.load(browser_run.folder.parent / "cluster.yaml").emulate().plan(snapshot="etcd")
+    snapshot.apply(snapshot.approval, progress=False)
+    faults, erasures = list_injected_faults(), list_irreversible_steps()
+    with open_notebook(server, f"{BAD_DAY}.ipynb", width=1440, height=900) as tab:
+        tab.evaluate("() => { window.jupyterapp.commands.execute('notebook:run-all-cells'); }")
+        tab.get_by_role("button", name="Power off worker-6").click()
+        tab.get_by_text("Still broken: worker-6 lost power").first.wait_for()
+        panel = PlanPanel(tab)
+        assert "Nothing has been applied yet" in restart_and_run_all(tab)
+        panel.node.get_by_text("Read at").first.wait_for()
+        problems = audit_accessibility(tab, tmp_path)
+        assert panel.approve_by_keyboard() == "omni/member-worker-6"
+        assert "paused before an irreversible step" in restart_and_run_all(tab)
+        assert panel.press("Run all") == "kubernetes/node-worker-6"
+        panel.button("Abort").click()
+        wait_until(panel.button("Abort").is_disabled, WAIT_TIMEOUT_S, "the runner's exit")
+        assert panel.press("Run all") == ""
+
+        assert "Nothing has been applied yet" in restart_and_run_all(tab)
+        panel.node.get_by_text("Erases /dev/sda on worker-6").first.wait_for()
+        take_screenshot(tab, ".meshlab-bringup-panel >> nth=1", tmp_path / "replacement.png")
+        assert panel.approve_by_keyboard() == "omni/cluster"
+        assert "paused before an irreversible step" in restart_and_run_all(tab)
+        panel.run_to("omni/cluster")
+        with open_notebook(server, f"{BAD_DAY}.ipynb", tab.context.browser) as other_tab:
+            run_all(other_tab)
+            assert PlanPanel(other_tab).press("Run all") == ""
+        wait_until(lambda: panel.status().startswith("Done"), WAIT_TIMEOUT_S, "the first tab", panel.status)
+        assert restart_and_run_all(tab) == "" and is_verified(tab)
+    assert list_injected_faults()[len(faults) :] == ["fail", "replace-hardware"]
+    expected = ["omni/member-worker-6", "kubernetes/node-worker-6", "omni/cluster"]
+    assert list_irreversible_steps()[len(erasures) :] == expected
+    assert problems == []
+
+
+@pytest.mark.nightly
+@pytest.mark.browser
+@pytest.mark.timeout(1500)
+def test_the_upgrade_is_rerun_after_its_approval(
+    browser_run: BringUpObservations, server: JupyterLabServer
+) -> None:
+    faults = list_injected_faults()
+    with open_notebook(server, f"{CHANGE}.ipynb") as tab:
+        run_all(tab)
+        panel = PlanPanel(tab)
+        assert "An earlier run" not in panel.status()
+        panel.approve_and_step()
+        assert "paused" in restart_and_run_all(tab)
+        assert panel.press("Run all") == ""
+        assert "no incident recorded yet" in restart_and_run_all(tab) and is_verified(tab)
+    assert list_injected_faults() == faults
 
 
 @pytest.mark.nightly

@@ -149,7 +149,7 @@ def test_saved_bad_day_ends_with_a_verified_replacement(script: ModuleType) -> N
 
 
 def test_saved_post_mortem_finds_the_machine_that_the_drill_lost(script: ModuleType) -> None:
-    assert "worker-6 loses power: incident recorded" in read_saved_html(script, CHANGE, ".drill(")
+    assert "worker-6 loses power: incident recorded" in read_saved_html(script, CHANGE, "drill  #")
     [cell] = (cell for cell in script.read_committed(POST_MORTEM).cells if cell.source == "incident")
     diagnosis = "".join(output.data["text/html"] for output in cell.outputs)
     assert "out/drill" in diagnosis and re.search(r"Most likely cause: [^<]*worker-6", diagnosis)

@@ -234,7 +234,7 @@ def run_until_occupied_disk(lab: DoctorLab) -> tuple[Any, Plan]:
 @pytest.mark.nightly
 def test_the_panel_of_a_stopped_run_accepts_a_wipe(lab: DoctorLab) -> None:
     live, plan = run_until_occupied_disk(lab)
-    panel = BringUpPanel(plan, live, lab.target)
+    panel = BringUpPanel(plan, live, lab.target, dict)
     panel.widget()
     assert not panel._approval_input.disabled
     panel._approval_input.value = f"{format_approval_phrase(plan)} wipe {WIPE}"

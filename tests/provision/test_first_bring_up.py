@@ -149,3 +149,9 @@ def test_every_view_has_the_open_steps_and_their_commands(assess):
     for text in (screen, repr(report), report._repr_html_()):
         assert all(step.command in text for step in steps if step.state != "done")
     assert list(report.steps()["state"]) == [step.state for step in steps]
+
+
+def test_the_page_explains_a_gap_in_the_numbers(assess):
+    steps = tuple(assess().values())
+    html = DoctorReport(Checklist((), (steps[0], *steps[2:])))._repr_html_()
+    assert f"Not needed here: 2. {steps[1].title}" in html

@@ -41,7 +41,7 @@ def test_the_approval_shows_and_covers_the_identity(lab, omni):
     for text in (
         lab.command("plan").stdout,
         repr(preview),
-        unescape(render_plan_changes(plan, preview.topology, lab.target)),
+        unescape(render_plan_changes(plan, preview.topology, preview._spec_edits)),
     ):
         assert identity in text
         assert "/dev/nvme0n1" in text and "serial N77" in text

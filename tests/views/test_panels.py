@@ -14,15 +14,16 @@ import pytest
 from ipywidgets import Widget
 
 from fakes.fake_operations import CANARY, FakeCloud, make_fast_target, make_plan, make_small_plan, make_step
+from meshlab.api.provisioning.plans import ClusterPlan
 from meshlab.incident.record import HEADER_FILE, Incident
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.aws.session import AwsSession, CallerIdentity
 from meshlab.live.target import Target
 from meshlab.model import Interval, IntervalBuilder, MeshlabError, State, Timeline, Topology
-from meshlab.model.components import Application
 from meshlab.model.spec import data_file, reference
 from meshlab.model.timeline import Event
 from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.plan.data_loss import DataLoss
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.run import remote_runs
@@ -31,7 +32,6 @@ from meshlab.provision.run.status import RunStatus
 from meshlab.provision.state.approval import NotApproved, format_approval_phrase
 from meshlab.provision.state.records import Outcome
 from meshlab.views.panels.bringup import BringUpPanel
-from meshlab.views.panels.components.expected_state import compute_expected_states, describe_expected_states
 from meshlab.views.panels.components.gate import NotYet
 from meshlab.views.panels.components.step_preview import StepImpacts, render_step_preview
 from meshlab.views.panels.components.steps import STEP_SYMBOLS
@@ -76,7 +76,7 @@ def drawing_finished() -> Iterator[None]:
 
 
 def make_panel(plan: Plan, cluster: Topology, target: Target) -> BringUpPanel:
-    return BringUpPanel(plan, cluster, target, runner=get_fake_runner())
+    return BringUpPanel(plan, cluster, target, dict, runner=get_fake_runner())
 
 
 def run_to_completion(panel: BringUpPanel, monkeypatch: pytest.MonkeyPatch) -> BringUpPanel:
@@ -94,7 +94,7 @@ def get_enabled_buttons(panel: BringUpPanel) -> set[str]:
 def wait_for_pause(panel: BringUpPanel, before: str) -> list[str]:
     """Wait until the panel shows a pause before a step, and return the steps that have started."""
     until(
-        lambda: "Paused" in panel._status.value and panel._stopped_step_id == before,
+        lambda: f"Next: Make {before}" in panel._status.value and not panel._run_all.disabled,
         f"a pause before {before}",
     )
     return [name for name, state in panel.steps.items() if state != "waiting"]
@@ -207,7 +207,48 @@ def test_wrong_approval_phrase_shows_alert(fake_cloud: FakeCloud, cluster: Topol
     panel._run_all.click()
     assert "type exactly" in panel._status.value
     assert 'role="alert"' in panel._status.value
+    panel._approval_input.value = format_approval_phrase(panel.plan)
+    assert "Ready to run" in panel._prompt.value and "alert" not in panel._status.value
     assert fake_cloud.log() == []
+
+
+def test_the_whole_phrase_is_shown_and_accepted(
+    fake_cloud: FakeCloud, cluster: Topology, target: Target
+) -> None:
+    loss = DataLoss("a", "worker-3", "tron:last-copy", "chain data")
+    plan = make_plan(make_step(fake_cloud.path, "a", "named"), losses=(loss,))
+    phrase = f"apply {plan.short} wipe tron:last-copy"
+    panel = make_panel(plan, cluster, target)
+    panel.widget()
+    panel._run_all.click()
+    with pytest.raises(NotYet, match=phrase):
+        panel.result()
+    assert all(phrase in text for text in (panel._prompt.value, panel._status.value))
+    assert ClusterPlan(plan, cluster, target).title.endswith(phrase)
+    panel._approval_input.value = phrase
+    panel._run_all.click()
+    try:
+        assert wait_for_pause(panel, "a") == [] and "It erases the last copy" in panel._status.value
+    finally:
+        panel.abort()
+
+
+def test_unchanged_steps_are_folded_and_passed_over(
+    fake_cloud: FakeCloud, cluster: Topology, target: Target
+) -> None:
+    steps = [make_step(fake_cloud.path, name, "named") for name in "abcd"]
+    plan = make_plan(*steps, actions=dict(zip("abcd", [Action.UNCHANGED, Action.CREATE] * 2, strict=True)))
+    panel = make_panel(plan, cluster, target)
+    panel.widget()
+    assert [name for name, _ in panel._steps.titles] == ["b", "d"] and panel._steps.chosen == "b"
+    panel._show_unchanged.value = True
+    assert len(panel._steps.titles) == 4
+    panel._approval_input.value = format_approval_phrase(plan)
+    panel._next.click()
+    try:
+        assert wait_for_pause(panel, "d") == ["a", "b"]
+    finally:
+        panel.abort()
 
 
 def test_correct_approval_phrase_runs_all_steps(
@@ -254,6 +295,8 @@ def test_new_panel_shows_completed_run_or_drift(
     unseen = make_plan(*plan.steps, serial=1, actions={**empty_plan.actions, "gateway": Action.UNREACHABLE})
     with pytest.raises(NotYet, match=f"but “{plan['gateway'].title}” could not be verified. Run all"):
         make_panel(unseen, cluster, target).result()
+    edited = cluster.with_component(replace(cluster.workload("tron"), image="tron:2"))
+    assert "An earlier run" not in make_panel(unseen, edited, target).status()
 
 
 def test_interrupted_run_needs_explicit_resume(
@@ -316,31 +359,32 @@ def test_waiting_run_shows_eta_aborts_and_resumes(
     assert "the gate is shut" not in panel.log_html("two") and "about 2 s left" in panel.status()
     panel._abort.click()
     assert panel.run is not None and not panel.run.alive and fake_cloud.count_creations("two") == 0
-    assert panel._abort.disabled and not panel._run_all.disabled
+    until(lambda: panel._abort.disabled and not panel._run_all.disabled, "Run all")
     (fake_cloud.path / "gate").touch()
     panel.resume()
     run_to_completion(panel, monkeypatch)
 
 
-def test_diagram_tracks_completed_steps(cluster: Topology, target: Target) -> None:
-    plan = plan_bringup(cluster, target, compare_live=False)
+def test_diagram_shows_only_the_states_that_were_read(
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    live = {"worker-1": State.UP, "worker-2": State.DOWN}
+    reboot = make_step(fake_cloud.path, "one", "slow", effects=(Effect("worker-1", during=State.BOOTING),))
+    plan = make_plan(reboot, purpose="maintenance")
+    panel = BringUpPanel(plan, cluster, target, live.copy, runner=get_fake_runner())
 
-    def after(last: str) -> dict[str, State]:
-        completed = {last, *plan.ancestors(last)}
-        return compute_expected_states(
-            plan, cluster, {step.id: "done" if step.id in completed else "waiting" for step in plan}
-        )
+    def read_shown() -> dict[str, str]:
+        assert panel.settle()
+        return {name: text.split()[1] for name, text in panel.diagram.scene["states"].items()}
 
-    assert {after("aws/vpc")[name] for name in ("master-1", "worker-1", "etcd", "vault")} == {State.NOT_BUILT}
-    assert State.DOWN not in after("aws/vpc").values()
-    bootstrapped = after("talos/etcd-voters")
-    assert bootstrapped["master-1"] is bootstrapped["etcd"] is State.UP and not bootstrapped["vault"].serving
-    assert describe_expected_states(after("verify/claims")).endswith("everything is up")
-    with_application = cluster.with_component(Application(name="web"))
-    assert "web" not in compute_expected_states(plan, with_application, {step.id: "done" for step in plan})
-    panel = make_panel(plan, cluster, target)
     panel.widget()
-    assert panel.settle() and "master-1 is not-built" in panel.diagram.scene["description"]
+    assert read_shown() == live and "Make one" in str(panel.diagram.scene["verdict"])
+    panel.apply(format_approval_phrase(plan))
+    until(lambda: read_shown() == {"worker-2": "down"}, "the rebooting machine to lose its colour")
+    live["worker-1"] = State.DEGRADED
+    (fake_cloud.path / "gate").touch()
+    run_to_completion(panel, monkeypatch)
+    assert read_shown() == live
 
 
 def test_pause_command_is_shown_only_during_run(
@@ -431,9 +475,8 @@ def test_failed_step_is_reported_without_secrets(
     panel.widget()
     panel.apply(format_approval_phrase(plan))
     panel.run.wait()
-    panel._follower.join(WAIT_TIMEOUT_S)
+    until(lambda: 'role="alert"' in panel._status.value, "the alert")
     assert panel.steps["vpc"] in ("failed", "needs-you")
-    assert 'role="alert"' in panel._status.value
     state = repr([w.get_state() for w in Widget._instances.values()] if hasattr(Widget, "_instances") else "")
     shown = state + panel.log_html() + panel.status() + panel.advice() + repr(panel)
     assert CANARY not in shown

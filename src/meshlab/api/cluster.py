@@ -541,8 +541,9 @@ class Cluster(Analyses):
         ----------
         **options
             ``machine`` (by default a control-plane node), ``folder`` for the recording, ``duration="75s"`` of
-            the recording, and ``baseline="10s"`` before the fault. ``fault`` is ``"fail"`` (power loss, the default)
-            or ``"restart"`` of the machine, or ``"partition"`` or ``"degrade"`` of the first link between two sites.
+            the recording (None for no recording), and ``baseline="10s"`` before the fault. ``fault`` is ``"fail"``
+            (power loss, the default) or ``"restart"`` of the machine, or ``"partition"`` or ``"degrade"`` of the
+            first link between two sites.
 
         Raises
         ------

@@ -109,6 +109,7 @@ class Supervisor:
 
         application = web.Application(middlewares=[self._create_auth_middleware()])
         application.router.add_get("/status", self._handle_status)
+        application.router.add_get("/fault", self._list_faults)
         application.router.add_post("/fault", self._handle_fault)
         application.router.add_post("/traffic", self._handle_traffic)
         application.router.add_post("/down", self._handle_down)
@@ -146,6 +147,11 @@ class Supervisor:
             "components": await asyncio.to_thread(self._describe_components),
         }
         return web.json_response({**self.cluster.status(), "faults": self.faults.status(), **program_status})
+
+    async def _list_faults(self, request: web.Request) -> web.StreamResponse:
+        from aiohttp import web
+
+        return web.json_response({"faults": self.faults.status(), "replaced": self.faults.replaced_machines})
 
     async def _handle_fault(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web

@@ -60,7 +60,11 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.flannel import add_flannel_step
 from meshlab.provision.systems.kubernetes.unknown_nodes import find_unknown_nodes
 from meshlab.provision.systems.monitoring import add_monitoring_steps
-from meshlab.provision.systems.omni.steps import describe_omni_leftovers, load_config_layout
+from meshlab.provision.systems.omni.steps import (
+    add_stale_machine_steps,
+    describe_omni_leftovers,
+    load_config_layout,
+)
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.secret_store.operations import AdoptResources
 from meshlab.provision.systems.secret_store.steps import SECRET_STORE_DURATION
@@ -188,6 +192,8 @@ def plan_bringup(
             require_usable_pod_mtu(topology)
             require_connectivity(builder, compare_live=compare_live and not observed.context.is_modelled)
         if compare_live:
+            if not report_only:
+                add_stale_machine_steps(builder, observed.context)
             add_rollout(builder, observed, rollout, drain)
             add_resize_turns(builder, observed, resize, drain)
             add_vault_rollout(builder, observed.context, report_only=report_only)

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from html import escape
 
 import pandas as pd
 
-from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.base.reporting.html import html_table, render_message
 
 
@@ -42,17 +40,6 @@ class Prose:
                 bullets.append((render_message(line), []))
         items = "".join(f"<li>{text}{_render_sublist(subitems)}</li>" for text, subitems in bullets)
         return f'<ul style="max-width:60em">{items}</ul>'
-
-
-def render_changes(lines: list[str]) -> str:
-    """Return the summary of a plan's changes as a block of text that scrolls."""
-    style = (
-        "max-height: 20em; overflow: auto; margin: 2px; white-space: pre-wrap; overflow-wrap: anywhere;"
-        " word-break: normal; font: 12px/1.35 monospace"
-    )
-    attributes = f'class="meshlab-changes" role="region" aria-label="Changes" tabindex="0" style="{style}"'
-    text = escape("\n".join(map(sanitize_text, lines)))
-    return f"<pre {attributes}>{text}</pre>"
 
 
 def _render_sublist(lines: list[str]) -> str:

@@ -10,6 +10,7 @@ import pytest
 
 import meshlab
 from fakes.chain_objects import deploy
+from fakes.deployed_cluster import record_run
 from meshlab.api.provisioning.options import build_request
 from meshlab.commands.bringup.exact_commands import exact_refusals, fill_in_commands
 from meshlab.live.target import Target
@@ -157,6 +158,23 @@ def test_a_dead_worker_is_retired_with_the_edited_spec(running: RunningCluster, 
         assert "Delete worker-2 from the spec" in running.find_refusal(spec)
         spec = spec.without("worker-2")
     assert running.find_refusal(spec) == ""
+
+
+def test_a_lost_worker_is_retired_again_only_if_its_replacement_is_lost(running: RunningCluster) -> None:
+    spec, target = running.applied, running.target
+
+    def plan() -> Plan:
+        return plan_retirement(spec, target, ["worker-2"], ["worker-2"])
+
+    running.answering.remove(OLD_ADDRESS)
+    first = plan()
+    record_run(first, spec, target)
+    assert plan().run == first.run
+    running.record(spec, ["omni/worker-2-joined", "talos/worker-2-config"])
+    running.answering.add(OLD_ADDRESS)
+    assert plan().run == first.run
+    running.answering.remove(OLD_ADDRESS)
+    assert plan().serial > first.serial
 
 
 def test_a_running_worker_is_wiped_at_its_old_address_before_it_is_renumbered(

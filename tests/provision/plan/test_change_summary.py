@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from html import escape
@@ -15,7 +16,7 @@ from fakes.chain_objects import deploy, plan_resync
 from fakes.deployed_cluster import DeployedCluster, record_run
 from meshlab.api.provisioning.plans import ClusterPlan
 from meshlab.model.spec import parse
-from meshlab.provision.plan.changes import Change
+from meshlab.provision.plan.changes import Change, list_lost
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.plan import Action
 from meshlab.provision.plan.preview import preview
@@ -24,6 +25,7 @@ from meshlab.provision.run.applied_spec import find_spec_edits
 from meshlab.provision.run.approval_summary import format_changes
 from meshlab.provision.run.change_summary import format_effects, format_spec_edits
 from meshlab.provision.run.spec_edits import compare_specs
+from meshlab.provision.run.stops import StopPoints
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
 from meshlab.views.panels.components.approval import render_plan_changes
@@ -195,8 +197,11 @@ def test_terminal_notebook_panel_and_check_share_their_text(deployed: DeployedCl
     plan = deployed.plan(edited)
     lines = format_summary(plan)[1:]
     assert all(line in repr(plan) and escape(line) in plan._repr_html_() for line in lines)
-    panel = render_plan_changes(plan.plan, plan.topology, deployed.target)
+    panel = render_plan_changes(plan.plan, plan.topology, plan._spec_edits)
     assert all(escape(line) in panel for line in lines)
+    visible = panel.partition("<details>")[0]
+    assert re.search(r"<table.*workload ethereum.*args.--cache.*8192.*</table>", visible, re.DOTALL)
+    assert "Restarts ethereum-" in visible and "Takes about" in visible and "containers[" not in visible
     comment = edited.check(against=BASE).to_markdown()
     assert all(line.strip() in comment for line in lines[1:3])
 
@@ -300,3 +305,22 @@ def test_first_deletion_of_a_destroy_names_all_losses(deployed: DeployedCluster)
 def test_kubernetes_upgrade_lists_its_restarts() -> None:
     rows = list_rows(BASE.plan(upgrade="kubernetes"))
     assert [row.component for row in rows if row.action == "restart"][-1] == "kube-proxy"
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_a_run_pauses_before_exactly_the_steps_that_erase(deployed: DeployedCluster, name: str) -> None:
+    cluster_plan = CASES[name].make_plan(deployed)
+    plan = cluster_plan.plan
+    erasing = {step.id for step in plan.changes if list_lost(plan, step)}
+    assert bool(erasing) == any(action == "erase" for action, _ in CASES[name].effects)
+    assert erasing <= set(cluster_plan.to_frame().query("irreversible").index)
+    assert StopPoints(before_irreversible=True).unconfirmed_steps(plan) == erasing
+    assert erasing.isdisjoint(StopPoints(before_irreversible=True).allowed_steps(plan, ()))
+
+
+def test_a_replacement_that_has_booted_pauses_and_states_the_resync(deployed: DeployedCluster) -> None:
+    plan = deployed.plan(BASE).plan
+    pending = {"omni/worker-6-inspected": Action.WAIT, "omni/cluster": Action.CHANGE}
+    replacement = ClusterPlan(replace(plan, actions=plan.actions | pending), BASE.topology, deployed.target)
+    assert "Irreversible: omni/cluster." in replacement.notes
+    assert any(re.search(r"tron-1 .* resync takes \d+ d.* to \d+ d", note) for note in replacement.notes)

@@ -18,12 +18,16 @@ from meshlab.provision import planner
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.rotation import ca
-from meshlab.provision.plan.changes import Change, iter_interruptions
+from meshlab.provision.plan.changes import Change, iter_interruptions, list_lost
 from meshlab.provision.plan.declaration import ServiceOutage
-from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Effect, Step
+from meshlab.provision.run.stops import StopPoints, irreversible_steps
 from meshlab.provision.state.connections import TALOS_SECRETS
+from meshlab.provision.systems.operations import OPERATIONS
 from meshlab.provision.systems.session import open_context
+from support.blank_steps import make_blank_step
 
 PROVISION = Path(meshlab.__file__).parent / "provision"
 RELEASED_STATES = sorted((Path(__file__).parents[2] / "compat/data").glob("*/state.tar.xz"))
@@ -171,3 +175,23 @@ def test_stored_plans_have_declarations_and_keep_their_hashes(state):
         plan = Plan.from_dict(document)
         assert "kubernetes" in {system for step in plan for system in step.declaration.systems}
         assert plan.hash == document["hash"]
+
+
+@pytest.mark.parametrize("name", sorted(name for name in OPERATIONS if not name.startswith("fake.")))
+def test_every_operation_that_can_erase_data_is_irreversible(bring_up, name):
+    harmless = {None, Destroys.NOTHING, Destroys.POD_SCRATCH, Destroys.KEYS, Destroys.OBJECTS}
+    settings = {"manifest": {"kind": "Namespace", "metadata": {"name": "a"}}}
+    settings |= bring_up["omni/cluster"].settings if name == "omni.cluster" else {}
+    settings |= {"machines": {"worker-1": "10.42.0.11"}} if name == "omni.worker" else {}
+    for intent in ("ensure", "remove"):
+        step = make_blank_step(name, intent=intent, settings=settings, effects=(Effect("worker-1"),))
+        plan = replace(bring_up, purpose="maintenance", steps=(step,), actions={step.id: Action.CHANGE})
+        if step.declaration.erases or step.declaration.destroys not in harmless:
+            assert StopPoints(before_irreversible=True).allowed_steps(plan, ()) == set()
+
+
+@pytest.mark.parametrize("mode", ["omni", "direct"])
+def test_a_bring_up_pauses_before_it_erases_each_install_disk(hardened, target, mode):
+    plan = plan_bringup(hardened, target, mode=mode, compare_live=False)
+    guarded = [name for step_id in irreversible_steps(plan) for name in list_lost(plan, plan[step_id])]
+    assert {f"/dev/sda on {worker.name}" for worker in hardened.workers} <= set(guarded)

@@ -47,7 +47,8 @@ class Drill(BreakPanel):
         return load_incident(self.result())
 
     def __repr__(self) -> str:
-        return f"Drill on {self.topology.name}: {self.fault.title}; recorded for {self.seconds:g} s by .run()"
+        recording = f"; recorded for {self.seconds:g} s by .run()" if self.seconds else ""
+        return f"Drill on {self.topology.name}: {self.fault.title}{recording}"
 
 
 @explain_call_errors
@@ -58,7 +59,7 @@ def drill(
     machine: str | None = None,
     fault: str = "fail",
     folder: PathArgument = "incident",
-    duration: Duration = "75s",
+    duration: Duration | None = "75s",
     baseline: Duration = "10s",
 ) -> Drill:
     """Prepare a fault for a provisioned emulated cluster. Nothing happens until the drill is run.
@@ -74,6 +75,7 @@ def drill(
         Where the recording is written. Later ones get a numeric suffix; none is overwritten.
     duration, baseline
         The length of the whole recording, and of its part before the fault, such as ``"2m"``.
+        With ``duration=None``, the button injects the fault without a recording.
 
     Raises
     ------
@@ -82,9 +84,9 @@ def drill(
     """
     if target is None or target.real:
         raise MeshlabError("a drill runs only on the embedded cluster: use cluster.emulate().drill()")
-    duration_s = parse_duration("duration", duration)
+    duration_s = 0.0 if duration is None else parse_duration("duration", duration)
     baseline_s = parse_duration("baseline", baseline)
-    if baseline_s >= duration_s:
+    if duration is not None and baseline_s >= duration_s:
         message = f"must be shorter than duration ({duration_s:g} s), got {baseline_s:g} s"
         raise InputError.single("baseline", message)
     machine_name = _resolve_machine(topology, machine or "control-plane")

@@ -20,7 +20,7 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision import bringup
 from meshlab.provision.doctor import checklist
-from meshlab.provision.doctor.first_bring_up import StepStatus
+from meshlab.provision.doctor.first_bring_up import STEPS, StepStatus
 from meshlab.provision.plan.builder import Mode
 from meshlab.provision.run.handover import download_state
 from meshlab.provision.state.hung_writer import protect_this_process
@@ -127,6 +127,9 @@ class DoctorReport(Result):
         if not steps:
             return ""
         heading = link_manual(f"<p>{escape(self._steps_heading)}</p>")
+        numbers = {step.number for step in steps}
+        if omitted := [f"{n}. {step.title}" for n, step in enumerate(STEPS, 1) if n not in numbers]:
+            heading += f"<p>Not needed here: {escape('; '.join(omitted))}.</p>"
         left = [step for step in steps if step.state != "done"]
         if not self._is_real:
             return render_fold(

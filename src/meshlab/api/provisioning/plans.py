@@ -20,7 +20,7 @@ from meshlab.api.result import Result, build_frame, describe_frame, finish_plot,
 from meshlab.base.reporting.html import render_literal
 from meshlab.live.clients import describe_unbound
 from meshlab.live.target import NoTarget, Target
-from meshlab.model import Topology
+from meshlab.model import State, Topology
 from meshlab.provision import notices
 from meshlab.provision.drain_preview import preview_drains
 from meshlab.provision.export.files import render_step_content
@@ -30,21 +30,24 @@ from meshlab.provision.guard.rule import GuardVerdict
 from meshlab.provision.plan.builder import CannotPlan, Mode
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.plan.preview import format_estimate, preview
+from meshlab.provision.plan.preview import preview
 from meshlab.provision.protection.prediction import predict_interruptions
 from meshlab.provision.run.applied_spec import SpecEdits, find_spec_edits
-from meshlab.provision.run.approval_summary import format_cautions, format_change_count, format_preview_title
-from meshlab.provision.run.attach import RunHandle, attach
+from meshlab.provision.run.approval_summary import (
+    describe_duration,
+    format_cautions,
+    format_change_count,
+    format_preview_title,
+)
+from meshlab.provision.run.attach import RunHandle, find_finished_run
 from meshlab.provision.run.change_summary import format_plan_changes, list_plan_changes, list_writes
 from meshlab.provision.run.kept_versions import with_running_versions
 from meshlab.provision.run.start import PauseOptions, start_if_new
 from meshlab.provision.run.stops import find_critical_sequences, find_step, is_irreversible
-from meshlab.provision.run.timelines import estimate_remaining_s
 from meshlab.provision.run.user_steps import format_edit_notices, format_user_steps, list_user_steps
-from meshlab.provision.state.approval import NotApproved, format_approval_phrase
+from meshlab.provision.state.approval import NotApproved, format_approval_phrase, format_whole_phrase
 from meshlab.provision.state.client_requirements import find_missing_clients
 from meshlab.provision.state.hung_writer import protect_this_process
-from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.workloads import get_server, is_workloads_plan
 
@@ -56,6 +59,7 @@ if TYPE_CHECKING:
     from meshlab.views.panels.bringup import BringUpPanel
 
 _PREVIEW_LINES = 22
+_READ_TIMEOUT_S = 10.0
 _BIND_HINT = "use cluster.bind(...).plan(), or cluster.emulate().plan() to rehearse it"
 
 
@@ -143,9 +147,9 @@ class ClusterPlan(Result):
     Examples
     --------
     >>> import meshlab
-    >>> steps = meshlab.reference().plan(mode="direct").to_frame()
+    >>> steps = meshlab.reference().plan(mode="omni").to_frame()
     >>> list(steps.index[steps["irreversible"]])
-    ['talos/bootstrap', 'vault/init']
+    ['omni/cluster', 'vault/init']
     """
 
     _displayed_frame_method = "phases"
@@ -197,16 +201,8 @@ class ClusterPlan(Result):
         handle = RunHandle(self.plan, self.topology, self.target)
         if handle.started:
             return Run(handle)
-        if self.empty:
-            with Workspace.locate(self.target, self.plan.cluster).open_journal() as journal:
-                finished_runs = [run.run for run in journal.runs() if run.outcome is Outcome.DONE]
-            for name in reversed(finished_runs):
-                # `life` distinguishes this cluster from destroyed ones of the same name.
-                if name.startswith(f"{self.plan.purpose}-{self.plan.life}-"):
-                    earlier_handle = attach(self.target, self.plan.cluster, name)
-                    if earlier_handle.plan.name == self.plan.name:
-                        return Run(earlier_handle)
-        return None
+        finished_run = find_finished_run(self.target, self.plan) if self.empty else None
+        return Run(finished_run) if finished_run else None
 
     def apply(
         self,
@@ -319,7 +315,14 @@ class ClusterPlan(Result):
         with explain_missing_extras():
             from meshlab.views.panels.bringup import BringUpPanel
 
-            return BringUpPanel(self.plan, self.topology, target, skip_checks=skip_checks)
+            return BringUpPanel(self.plan, self.topology, target, self._read_states, skip_checks=skip_checks)
+
+    def _read_states(self) -> dict[str, State]:
+        from meshlab.api.live.binding import Binding
+
+        status = Binding(self._require_target()).status(self.topology, timeout=_READ_TIMEOUT_S)
+        known = (name for name in status if name in self.topology and status[name].state in State)
+        return {name: State(status[name].state) for name in known}
 
     def preview(self, step: str) -> StepPreview:
         """Describe one step: its purpose, changes, preconditions, duration, cost and what it sends.
@@ -488,7 +491,7 @@ class ClusterPlan(Result):
             return format_preview_title(self.plan)
         mode = "" if is_workloads_plan(self.plan) else f", {self.mode} mode"
         kind = "real infrastructure" if self.target.real else "emulated"
-        approval = "" if self.empty else f". Approval phrase: {self.approval}"
+        approval = "" if self.empty else f". Approval phrase: {format_whole_phrase(self.plan)}"
         change_count = format_change_count(self.plan)
         place = get_server(self.plan) or self.target.name
         return f"{self.plan.title} on {place} ({kind}{mode}): {change_count}{approval}"
@@ -514,7 +517,7 @@ class ClusterPlan(Result):
         if irreversible_ids := [step.id for step in run_plan.changes if is_irreversible(run_plan, step)]:
             notes.append(f"Irreversible: {', '.join(irreversible_ids)}.")
         if not self.empty:
-            notes.append(f"Takes about {format_estimate(estimate_remaining_s(run_plan, ()))}.")
+            notes.append(describe_duration(run_plan, self.topology))
         notes += [
             f"Cannot pause from {sequence.steps[0]} to {sequence.steps[-1]}: {sequence.reason}."
             for sequence in find_critical_sequences(run_plan)
@@ -544,10 +547,12 @@ class ClusterPlan(Result):
         return ["phase"] * len(frame)
 
     def _repr_html_(self) -> str:
-        from meshlab.views.tables import render_changes
+        from meshlab.views.plan_changes import render_changes
 
         heading, separator, rest = super()._repr_html_().partition("</p>")
-        return heading + separator + ("" if self.empty else render_changes(self._format_changes())) + rest
+        return (
+            heading + separator + ("" if self.empty else render_changes(self.plan, self._spec_edits)) + rest
+        )
 
     def phases(self) -> pd.DataFrame:
         """Return the ``steps``, ``changes`` and ``cost_usd_per_month`` of each phase."""

@@ -105,6 +105,7 @@ class ClusterFaultInjector:
     def __init__(self, cluster: EmulatedCluster) -> None:
         self.cluster = cluster
         self.active: list[ActiveFault] = []
+        self.replaced_machines: list[str] = []
         self._undo: dict[ActiveFault, Callable[[], Awaitable[object]]] = {}
         self._undo_tasks: dict[tuple[str, tuple[str, ...]], asyncio.Task[Any]] = {}
         """Undo operations that may still be running, by (fault, components)."""
@@ -120,6 +121,11 @@ class ClusterFaultInjector:
         match request.get("fault"):
             case str(fault) if fault in PROCESS_FAULTS and request.get("machine") is not None:
                 return await self._run_handler(PROCESS_FAULTS[fault], request)
+            case "replace-hardware":
+                description = await self._run_handler(hardware.replace_hardware, request)
+                self.replaced_machines.append(request["component"])
+                await self._heal(request["component"])  # The old server's faults have gone with it.
+                return description
             case str(fault) if fault in COMPONENT_FAULTS:
                 return await self._run_handler(COMPONENT_FAULTS[fault], request)
             case "fail" if isinstance(

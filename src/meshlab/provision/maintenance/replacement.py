@@ -160,7 +160,7 @@ def _describe_missing_replacements(
     for machine in joining:
         if machine in builder.cloud_machines:
             continue
-        if not _is_retired(observed.context.ownership.current_rows, machine.name):
+        if not is_retired(observed.context.ownership.current_rows, machine.name):
             continue
         if builder.mode == "omni":
             is_booted = machine.address in members.unassigned_addresses
@@ -173,7 +173,7 @@ def _describe_missing_replacements(
 def explain_absence(observed: ObservedState, name: str) -> tuple[str, str]:
     """Return what a plan does about a machine of the spec that does not respond, and the remedy."""
     machine = observed.topology.machine(name)
-    if _is_retired(observed.context.ownership.current_rows, name):
+    if is_retired(observed.context.ownership.current_rows, name):
         return (
             f"It was retired, and no new machine responds at {machine.address}",
             f"Delete {name} from the spec, or boot its replacement. Then run `{APPLY}`",
@@ -185,7 +185,7 @@ def explain_absence(observed: ObservedState, name: str) -> tuple[str, str]:
     return "It does not respond, and is kept", f"Power it on. If it is permanently lost, {remedy}"
 
 
-def _is_retired(rows: Sequence[Record], name: str) -> bool:
+def is_retired(rows: Sequence[Record], name: str) -> bool:
     """Return whether a machine's retirement has completed, and it has not joined again since."""
     retirement = f"kubernetes/node-{name}"
     steps = (retirement, f"omni/{name}-joined", f"talos/{name}-config")

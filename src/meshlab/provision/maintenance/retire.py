@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
 from meshlab.provision.maintenance.rejoin_waits import add_workload_baseline, add_workload_wait
+from meshlab.provision.maintenance.replacement import is_retired
 from meshlab.provision.maintenance.running_workers import find_applied_machine, is_in_spec, read_members
 from meshlab.provision.observed_state import ObservedState, observe_cluster
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
@@ -16,6 +17,8 @@ from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan
 from meshlab.provision.protection.running_pods import may_have_chains
 from meshlab.provision.run.attach import find_open_plan
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.aws.addresses import add_dns_removal_step, get_managed_dns_name
 from meshlab.provision.systems.aws.steps import add_instance_removal_steps
 from meshlab.provision.systems.kubernetes.draining import DrainNode, NodeObject
@@ -33,6 +36,9 @@ def plan_retirement(
     topology: Topology, target: Target, machines: Sequence[str], lost: Collection[str] = ()
 ) -> Plan:
     """Plan retiring machines, or return the unfinished plan for this.
+
+    A lost machine is not retired twice: until a later operation, its finished plan is returned, and not one that
+    would remove the new server.
 
     A name means the worker that the cluster has, even if the spec has dropped it or gives the name to new hardware.
     A control-plane node must stay in the spec until the plan completes.
@@ -58,6 +64,8 @@ def plan_retirement(
 
     if open_plan := find_open_plan(target, topology.name, matches_request):
         return open_plan
+    if set(lost) == set(machines) and (finished := _find_finished_plan(topology, target, matches_request)):
+        return finished
     topology = _with_running_workers(topology, target, machines)
 
     def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
@@ -76,6 +84,25 @@ def plan_retirement(
             ]
 
     return build_plan(topology, target, f"Retire {', '.join(machines)}", add_steps, matches=matches_request)
+
+
+def _find_finished_plan(topology: Topology, target: Target, matches: Callable[[Plan], bool]) -> Plan | None:
+    """Return a finished retirement that at most an apply has followed, unless its machines have been lost again."""
+    workspace = Workspace.locate(target, topology.name)
+    with workspace.open_journal() as journal:
+        runs = [run for run in journal.runs() if run.outcome is not Outcome.SUPERSEDED]
+    apply = runs.pop() if runs and runs[-1].purpose == "bring-up" else None
+    if not runs or (runs[-1].purpose, runs[-1].outcome) != ("maintenance", Outcome.DONE):
+        return None
+    path = workspace.run(runs[-1].run).plan
+    if not path.exists() or not matches(plan := Plan.load(path)):
+        return None
+    if apply is None or not apply.outcome.final:
+        return plan
+    with observe_cluster(topology, target) as observed:
+        rows = observed.context.ownership.current_rows
+        rejoined = {name for name in get_retired_machines(plan) if not is_retired(rows, name)}
+        return plan if rejoined.isdisjoint(observed.unreachable_machines) else None
 
 
 def _with_running_workers(topology: Topology, target: Target, names: Collection[str]) -> Topology:

@@ -139,15 +139,14 @@ def _list_installed(plan: Plan, step: Step) -> list[str]:
     machines = [name for name in step.declaration.install_disks if name not in instances]
     if not plan.actions:
         return machines
-    if step.id not in BOOTSTRAP_STEPS:  # the config of one machine
-        is_already_installed = plan.purpose == "bring-up" and plan.actions[step.id] is not Action.CREATE
-        return [] if is_already_installed else machines
-    if not updates_cluster(plan):
-        return machines
-    # Omni adds machines to a running cluster. A machine's inspection is pending until it is a member.
-    joining = {
-        other.declaration.machine
-        for other in plan
-        if other.operation == "omni.inspected" and plan.actions[other.id] is Action.WAIT
-    }
-    return [name for name in machines if name in joining]
+    is_first_config = plan.purpose != "bring-up" or (step.id in BOOTSTRAP_STEPS and not updates_cluster(plan))
+    return machines if is_first_config else [name for name in machines if is_joining(plan, name)]
+
+
+def is_joining(plan: Plan, machine: str) -> bool:
+    """Return whether a compared plan adds a machine to the cluster, even one that has not booted yet."""
+    if any(recipient.machine == machine for recipient in plan.key_recipients or ()):
+        return True
+    # With Omni, a machine's inspection is pending until it is a member.
+    pending = {f"talos/{machine}-config": Action.CREATE, f"omni/{machine}-inspected": Action.WAIT}
+    return any(plan.actions.get(step) is action for step, action in pending.items())

@@ -30,3 +30,16 @@ class Destroys(Enum):
     """STATE and EPHEMERAL, and the encrypted volumes whose key goes with them."""
     MACHINE = auto()
     """All data on a machine, which is deleted or leaves the cluster."""
+
+
+LASTING_LOSSES = frozenset(
+    {
+        Destroys.CHAIN_DATA,
+        Destroys.RAFT_MEMBER,
+        Destroys.LATER_WRITES,
+        Destroys.EPHEMERAL,
+        Destroys.SYSTEM_VOLUMES,
+        Destroys.MACHINE,
+    }
+)
+"""The kinds that make every step irreversible. With another kind, only a step that erases something is."""

@@ -13,10 +13,6 @@ class Trait(Flag):
     """It changes no configuration or data, so the user's own credentials are enough to run it on any cluster."""
     RUNS_WHILE_LOCKED = auto()
     """It may run although Omni has locked the cluster."""
-    IRREVERSIBLE = auto()
-    """Its effect cannot be undone, even if its step may be repeated."""
-    IRREVERSIBLE_REMOVAL = auto()
-    """The removal of its resource cannot be undone."""
     REPAIRS_ONLY = auto()
     """It is a check that acts only if it fails."""
     CHECKS_ACCOUNT = auto()

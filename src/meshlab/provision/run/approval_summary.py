@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 
 from meshlab.base.messages.sanitize import format_count
+from meshlab.model import Topology
 from meshlab.provision.guard.rule import GuardVerdict, format_ruling
 from meshlab.provision.plan.data_loss import format_data_losses
 from meshlab.provision.plan.plan import Plan
@@ -15,6 +16,7 @@ from meshlab.provision.run.change_summary import format_plan_changes
 from meshlab.provision.run.change_summary import list_writes as list_writes
 from meshlab.provision.run.stops import is_irreversible
 from meshlab.provision.run.timelines import estimate_remaining_s
+from meshlab.provision.systems.chains.resync import describe_resyncs
 from meshlab.provision.systems.workloads import get_server, is_workloads_plan
 
 RULING_DESCRIPTIONS = {
@@ -59,6 +61,16 @@ def format_changes(
         titles = "; ".join(f"{step.title} ({step.id})" for step in irreversible)
         lines.append(f"Irreversible: {titles}.")
     return lines
+
+
+def describe_duration(plan: Plan, topology: Topology) -> str:
+    """Say how long the steps take. A replica on a replaced machine syncs for longer than its steps' estimate."""
+    text = f"Takes about {format_estimate(estimate_remaining_s(plan, ()))}"
+    if plan.target == "embedded" and plan.actions:
+        text += " on the emulator"
+    if describe_resyncs(plan, topology):
+        text += ". The redundancy is back only after the resync"
+    return f"{text}."
 
 
 def format_preview_title(plan: Plan) -> str:

@@ -521,6 +521,22 @@ def find_open_plan(target: Target, cluster: str, matches: Callable[[Plan], bool]
     return None
 
 
+def find_finished_run(target: Target, plan: Plan) -> RunHandle | None:
+    """Return the latest completed run of a plan with the same name since the cluster was last destroyed."""
+    workspace = Workspace.locate(target, plan.cluster)
+    with workspace.open_journal() as journal:
+        finished_runs = [run.run for run in journal.runs() if run.outcome is Outcome.DONE]
+    for run in reversed(finished_runs):
+        path = workspace.run(run).plan
+        if (
+            run.startswith(f"{plan.purpose}-{plan.life}-")
+            and path.exists()
+            and Plan.load(path).name == plan.name
+        ):
+            return attach(target, plan.cluster, run)
+    return None
+
+
 def attach(target: Target, cluster: str, run: str, *, runner: Sequence[str] = RUNNER_COMMAND) -> RunHandle:
     """Attach to a run by id, using its saved plan and topology."""
     from meshlab.model.spec import load_stored

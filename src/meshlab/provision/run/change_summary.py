@@ -68,15 +68,23 @@ def list_plan_changes(plan: Plan, spec_edits: SpecEdits) -> list[Change]:
 
 
 def format_plan_changes(
-    plan: Plan, spec_edits: SpecEdits, *, show_all: bool = False, completed_steps: Collection[str] = ()
+    plan: Plan,
+    spec_edits: SpecEdits,
+    *,
+    show_all: bool = False,
+    completed_steps: Collection[str] = (),
+    with_fields: bool = True,
 ) -> list[str]:
-    """Describe what a plan's unfinished steps do. Long lists are cut unless `show_all` is set."""
+    """Describe what a plan's unfinished steps do. Long lists are cut unless `show_all` is set.
+
+    Without `with_fields`, the edits of the spec and the differences of resources are left out.
+    """
     steps = [step for step in list_writes(plan) if step.id not in completed_steps]
     return [
-        *_format_spec_section(spec_edits, show_all),
+        *_format_spec_section(spec_edits, show_all, with_fields),
         *_format_effect_section(plan, steps, spec_edits, show_all),
         *_format_bill(plan),
-        *_format_resources(plan, steps, show_all),
+        *_format_resources(plan, steps, show_all, with_fields),
     ]
 
 
@@ -173,14 +181,14 @@ def _name_resource(step: Step) -> str:
     return ", ".join(declared.deletes or declared.creates or declared.changes) or f"“{step.title}”"
 
 
-def _format_spec_section(edits: SpecEdits, show_all: bool) -> list[str]:
+def _format_spec_section(edits: SpecEdits, show_all: bool, with_fields: bool) -> list[str]:
     if edits.is_unknown:
         return ["The edits of the spec are unknown: the files of the last finished run cannot be read."]
     if edits.since is None:
         return []
     since = f"the apply of {edits.since:%Y-%m-%d %H:%M} UTC"
     shown = format_spec_edits(edits.changes, None if show_all else MAX_EDITS, _SHOW_ALL)
-    lines = [f"Edits of the spec since {since}:", *(f"  {line}" for line in shown)]
+    lines = [f"Edits of the spec since {since}:", *(f"  {line}" for line in shown)] if with_fields else []
     if not edits.changes:
         lines = [] if edits.deferred else [f"The spec has not changed since {since}."]
     if edits.deferred:
@@ -223,7 +231,7 @@ def _format_bill(plan: Plan) -> list[str]:
     return ["Bill: no change in AWS charges."]
 
 
-def _format_resources(plan: Plan, steps: Sequence[Step], show_all: bool) -> list[str]:
+def _format_resources(plan: Plan, steps: Sequence[Step], show_all: bool, with_fields: bool) -> list[str]:
     """Name what is created and deleted, show the differences of what is updated, and list the remaining steps."""
     by_action: dict[ChangeAction | None, list[Step]] = {}
     for step in steps:
@@ -236,7 +244,10 @@ def _format_resources(plan: Plan, steps: Sequence[Step], show_all: bool) -> list
         lines.append(f"Creates {join_truncated(names, _MAX_BRIEF_NAMES if is_brief else len(names))}.")
     if deleted := by_action.get("delete"):
         lines.append(f"Deletes {', '.join(dict.fromkeys(map(_name_resource, deleted)))}.")
-    lines += _format_updates(plan, by_action.get("update", ()), show_all)
+    if with_fields:
+        lines += _format_updates(plan, by_action.get("update", ()), show_all)
+    elif updated := by_action.get("update"):
+        lines.append(f"Updates {_join(list(map(_name_resource, updated)), show_all)}.")
     others = by_action.get(None, [])
     if is_brief:
         others = [step for step in others if plan.actions.get(step.id) is Action.CHANGE]

@@ -27,6 +27,7 @@ from meshlab.provision.state.approval import (
     approve,
     consume,
     format_approval_phrase,
+    format_whole_phrase,
     require_data_consent,
     split_phrase,
 )
@@ -172,7 +173,9 @@ def _require_phrase(typed: str, plan: Plan, purpose: Literal["apply", "override"
     expected = format_approval_phrase(plan, purpose)
     if typed.split() == expected.split():
         return
-    lines = [f"to {purpose} this plan, type exactly: {expected}"]
+    lines = [
+        f"to {purpose} this plan, type exactly: {format_whole_phrase(plan) if purpose == 'apply' else expected}"
+    ]
     if typed:
         lines.insert(0, "the phrase does not match; it is mistyped, or the plan has changed")
         lines += format_data_losses(plan.losses) if purpose == "apply" else []

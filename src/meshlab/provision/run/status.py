@@ -31,7 +31,7 @@ COMPLETED_STATES = ("done", "adopted")
 MAX_LEASE_TITLES = 3
 """The number of step titles in the lease, whose AWS parameter is limited to 4 KB."""
 ROLLBACK_HINT = "To roll back, restore the previous spec and apply it."
-_STATE_BY_KIND = {
+STATE_BY_KIND = {
     RecordKind.INTENT: "working",
     RecordKind.RESULT: "done",
     RecordKind.ADOPTED: "adopted",
@@ -290,8 +290,8 @@ def compute_step_states(plan: Plan, records: Iterable[Record]) -> dict[str, str]
     """Return each step's state according to a run's journal records."""
     states = {step.id: "waiting" for step in plan}
     for record in records:
-        if record.step in states and record.kind in _STATE_BY_KIND:
-            states[record.step] = _STATE_BY_KIND[record.kind]
+        if record.step in states and record.kind in STATE_BY_KIND:
+            states[record.step] = STATE_BY_KIND[record.kind]
     return states
 
 

@@ -11,9 +11,10 @@ from meshlab.base.folders.durable import replace_durably
 from meshlab.base.messages.suggestions import suggest_names
 from meshlab.base.parsing import read_json
 from meshlab.model import InputError
+from meshlab.provision.plan.changes import list_lost
+from meshlab.provision.plan.destruction import LASTING_LOSSES
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.plan.traits import Trait
 from meshlab.provision.state.workspace import RunDirectory
 from meshlab.provision.systems.omni.clusters import SyncOmniCluster
 from meshlab.provision.systems.vault.operations import UnsealVault
@@ -162,17 +163,16 @@ def irreversible_steps(plan: Plan) -> frozenset[str]:
 
 
 def is_irreversible(plan: Plan, step: Step) -> bool:
-    """Return whether a step's effect cannot be undone."""
+    """Return whether a step's effect cannot be undone. That holds for every step that the plan says erases data."""
     if plan.purpose == "destroy":
         return step.intent == "remove"
+    if list_lost(plan, step):
+        return True
     if step.id in plan.done_once and plan.actions.get(step.id) is not Action.CREATE:
         return False  # The runner never repeats it.
-    if step.operation == SyncOmniCluster.name:  # on creation, Omni installs Talos to disk and bootstraps etcd
+    if step.operation == SyncOmniCluster.name:  # On creation, Omni bootstraps etcd.
         return plan.actions.get(step.id) is not Action.CHANGE
-    if step.intent == "check":
-        return step.irreversible
-    trait = Trait.IRREVERSIBLE_REMOVAL if step.intent == "remove" else Trait.IRREVERSIBLE
-    return step.irreversible or trait in step.declaration.traits
+    return step.irreversible or step.declaration.destroys in LASTING_LOSSES
 
 
 def next_steps(plan: Plan, completed_steps: Collection[str]) -> tuple[Step, ...]:

@@ -41,6 +41,11 @@ def format_approval_phrase(plan: Plan, purpose: Literal["apply", "override"] = "
     return f"{verb if purpose == 'apply' else 'override'} {plan.short}"
 
 
+def format_whole_phrase(plan: Plan) -> str:
+    """Return the approval phrase with the ``wipe`` words for the data that the plan destroys."""
+    return f"{format_approval_phrase(plan)} {format_consent(plan.last_copies)}".strip()
+
+
 def split_phrase(typed_phrase: str) -> tuple[str, tuple[str, ...]]:
     """Separate a plan's phrase from the ``wipe DISK`` pairs that follow it.
 
@@ -60,7 +65,7 @@ def require_data_consent(plan: Plan, wipes: Collection[str]) -> None:
     if missing := [name for name in plan.last_copies if name not in wipes]:
         raise NotApproved(
             f"this plan erases {', '.join(missing)}. Move any data that you need first, or approve with:"
-            f" {format_approval_phrase(plan)} {format_consent(plan.last_copies)}"
+            f" {format_whole_phrase(plan)}"
         )
 
 

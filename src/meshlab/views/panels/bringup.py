@@ -13,17 +13,19 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model import MeshlabError, State, Topology
+from meshlab.model import MeshlabError, Topology
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import summarize_plan
+from meshlab.provision.plan.step import Step
 from meshlab.provision.run import remote_runs
-from meshlab.provision.run.attach import RUNNER_COMMAND, RunHandle, attach
+from meshlab.provision.run.applied_spec import find_spec_edits
+from meshlab.provision.run.attach import RUNNER_COMMAND, RunHandle, find_finished_run
 from meshlab.provision.run.progress import format_step_status
 from meshlab.provision.run.start import PauseOptions, start_if_new
-from meshlab.provision.run.status import RunStatus
-from meshlab.provision.run.stops import is_irreversible
-from meshlab.provision.state.approval import format_approval_phrase
+from meshlab.provision.run.status import COMPLETED_STATES, RunStatus
+from meshlab.provision.run.stops import is_irreversible, next_steps
+from meshlab.provision.state.approval import format_whole_phrase
 from meshlab.provision.state.records import Outcome, Record
 from meshlab.provision.state.workspace import Workspace
 from meshlab.views.panels.components.approval import (
@@ -32,28 +34,25 @@ from meshlab.views.panels.components.approval import (
     render_plan_changes,
 )
 from meshlab.views.panels.components.background import LatestRequestWorker
+from meshlab.views.panels.components.cluster_view import ClusterView, StateReader
 from meshlab.views.panels.components.destination import describe_aws_account, render_destination
-from meshlab.views.panels.components.diagram import Diagram
-from meshlab.views.panels.components.expected_state import compute_expected_states, describe_expected_states
 from meshlab.views.panels.components.gate import NotYet, is_preapproved
 from meshlab.views.panels.components.panel import (
     RECONNECT_ADVICE,
     Panel,
     build_split,
-    render_collapsed,
     set_if_changed,
     synchronized,
 )
 from meshlab.views.panels.components.run_status import (
-    COMPLETED_STATES,
     FAILURE_HEADLINES,
-    STEP_STATE_BY_RECORD,
     describe_drift,
     describe_next_step,
     describe_status,
     get_idle_billing,
-    render_billing,
+    list_unchanged_steps,
     render_log,
+    render_run_status,
 )
 from meshlab.views.panels.components.step_preview import StepImpacts, render_step_preview
 from meshlab.views.panels.components.steps import StepList, format_state_counts, render_steps
@@ -67,6 +66,8 @@ if TYPE_CHECKING:
 
 POLL_S = 0.5
 IDLE_POLL_S = 1.0
+DOUBLE_CLICK_S = 0.5
+"""How long a new pause is displayed before a click can end it."""
 _ACTIVE_STATES = ("running", "pausing")
 
 
@@ -80,6 +81,8 @@ class BringUpPanel(Panel):
     ----------
     plan, topology, target
         The plan, the cluster it was made for, and where to apply it.
+    read_states
+        Reads the cluster for the diagram.
     runner
         The command that starts the runner process.
     skip_checks
@@ -93,6 +96,7 @@ class BringUpPanel(Panel):
         plan: Plan,
         topology: Topology,
         target: Target,
+        read_states: StateReader,
         *,
         runner: Sequence[str] = RUNNER_COMMAND,
         skip_checks: Sequence[str] = (),
@@ -108,18 +112,18 @@ class BringUpPanel(Panel):
         self._workspace = Workspace.locate(target, plan.cluster)
         # The state directory and journal file, once seen to exist. Used to detect their deletion.
         self._known_paths: set[Path] = set()
-        self._previous_run_id = self._find_last_completed_run()
         self._attach()
-        if self.run is None and plan.empty and self._previous_run_id:
-            self.run = attach(target, plan.cluster, self._previous_run_id, runner=self._runner)
-            self.plan = self.run.plan
-        self._step_states = {step.id: "waiting" for step in self.plan}
+        if self.run is None and plan.empty and (finished_run := find_finished_run(target, plan)):
+            self.run, self.plan = finished_run, finished_run.plan
+        self._spec_edits = find_spec_edits(self.plan, topology, target)
+        self._unchanged_steps = list_unchanged_steps(self.plan)
         self._records: list[Record] = []
         self._run_status: RunStatus | None = None
         self._rendered_record_count = -1  # -1 forces the first render, even with no records
-        # The step selected when the run last stopped, so that polling does not undo the user's selection.
-        self._stopped_step_id = ""
-        self._diagram_states: dict[str, State] = {}
+        self._position: object = None  # the state and the next step that are displayed
+        self._position_since_s = 0.0
+        self._cluster_view = ClusterView(self.plan, topology, read_states, self._lock)
+        self.diagram = self._cluster_view.diagram
         self._account_worker: LatestRequestWorker[Target, str] = LatestRequestWorker(
             lambda destination: describe_aws_account(self.plan, topology, destination),
             self._show_account,
@@ -132,21 +136,6 @@ class BringUpPanel(Panel):
         self._following = False
         self._wake = threading.Event()  # ends the follower's idle wait
         self._read_journal()
-
-    def _find_last_completed_run(self) -> str | None:
-        """Return the latest completed run of a plan with the same name since the cluster was last destroyed."""
-        prefix = f"{self.plan.purpose}-{self.plan.life}-"
-        with self._workspace.open_journal() as journal:
-            completed_runs = [
-                record.run
-                for record in journal.runs()
-                if record.outcome is Outcome.DONE and record.run.startswith(prefix)
-            ]
-        for run in reversed(completed_runs):
-            path = self._workspace.run(run).plan
-            if path.exists() and Plan.load(path).name == self.plan.name:
-                return run
-        return None
 
     def _attach(self) -> None:
         """Pick up the plan's run, which may have been started from another cell or a terminal."""
@@ -181,9 +170,19 @@ class BringUpPanel(Panel):
             proceed(self.run)
         self._follow()
 
-    def _run_to_selection(self) -> None:
-        selected = self._steps.chosen
-        self._advance(lambda run: run.run_to(selected), until=selected)
+    def _run_until(self, step_id: str) -> None:
+        self._advance(lambda run: run.run_to(step_id), until=step_id)
+
+    def _run_next_step(self) -> None:
+        """Run the next step that has work to do, with the unchanged ones before it."""
+        upcoming_steps = self._list_upcoming_steps()
+        if upcoming_steps and upcoming_steps != next_steps(self.plan, self._completed_steps):
+            self._run_until(upcoming_steps[-1].id)
+        else:
+            self._advance(RunHandle.step, step=True)
+
+    def _list_upcoming_steps(self) -> tuple[Step, ...]:
+        return next_steps(self.plan, self._completed_steps | self._unchanged_steps)
 
     @synchronized
     def apply(self, typed: str) -> None:
@@ -205,14 +204,12 @@ class BringUpPanel(Panel):
         """Let running steps finish and start no more. The pause survives a kernel restart."""
         if self.run is not None:
             self.run.pause()
-            self._message = ""
             self._follow()
 
     @synchronized
     def resume(self) -> None:
         """Continue a paused, interrupted or failed run."""
         if self.run is not None:
-            self._message = ""
             self.run.resume()
             self._follow()
 
@@ -256,14 +253,15 @@ class BringUpPanel(Panel):
                 self.run.pause_before_irreversible = False
                 self.resume()
             self._wait_for_run(time.monotonic() + timeout_s)
-            self._read_journal()
+            self._follow()
+            self._cluster_view.settle()
         next_action = "When the panel shows Done, run the cells from here on."
         if self.run is None or self._run_status is None:
             reason = "Nothing has been applied yet:"
-            if self._has_drifted:
-                reason = f"{describe_drift(self.plan)} Run all cells to check again, or"
+            if drift := describe_drift(self.plan, self._spec_edits):
+                reason = f"{drift[0]} Run all cells to check again, or"
             approval = (
-                f"type `{format_approval_phrase(self.plan)}` in the panel and " if self.plan.changes else ""
+                f"type `{format_whole_phrase(self.plan)}` in the panel and " if self.plan.changes else ""
             )
             raise NotYet(f"{reason} {approval}press Next step or Run all. {next_action}")
         if self._run_status.outcome is Outcome.DONE:
@@ -285,7 +283,9 @@ class BringUpPanel(Panel):
     @property
     def steps(self) -> dict[str, str]:
         """The state of each step: waiting, working, done, adopted, failed, needs-you or refused."""
-        return dict(self._step_states)
+        return (
+            dict(self._run_status.steps) if self._run_status else {step.id: "waiting" for step in self.plan}
+        )
 
     @property
     def outcome(self) -> Outcome | None:
@@ -297,9 +297,8 @@ class BringUpPanel(Panel):
         return self._run_status.state if self._run_status else "new"
 
     @property
-    def _has_drifted(self) -> bool:
-        """Whether this bring-up has completed before, so that its changes are drift."""
-        return bool(self._previous_run_id) and self.plan.purpose == "bring-up"
+    def _completed_steps(self) -> frozenset[str]:
+        return self._run_status.completed_steps if self._run_status else frozenset()
 
     def hold_command(self) -> str:
         """Return the shell command that pauses the run; empty unless a detached run is unfinished."""
@@ -332,10 +331,7 @@ class BringUpPanel(Panel):
             return
         # Read the status first: if the run has finished by then, no record can be missed.
         self._run_status = self.run.read_status()
-        for record in self.run.records(self._records[-1].seq if self._records else 0):
-            self._records.append(record)
-            if record.step in self._step_states and record.kind in STEP_STATE_BY_RECORD:
-                self._step_states[record.step] = STEP_STATE_BY_RECORD[record.kind]
+        self._records += self.run.records(self._records[-1].seq if self._records else 0)
 
     def status(self) -> str:
         """Return the run's state, its progress and the current or next step, on one line."""
@@ -349,35 +345,34 @@ class BringUpPanel(Panel):
             return describe_status(self._run_status)
         if self.plan.empty:
             return [summarize_plan(self.plan)]
-        drift = [describe_drift(self.plan)] if self._has_drifted else []
-        return [f"Not started. {summarize_plan(self.plan)}", *drift, *describe_next_step(self.plan, ())]
+        drift = describe_drift(self.plan, self._spec_edits)
+        return [f"Not started. {summarize_plan(self.plan)}", *drift, *describe_next_step(self.plan, ())[:1]]
 
     def _build_step_labels(self) -> dict[str, str]:
-        return {step.id: format_step_status(step, self._step_states[step.id]) for step in self.plan}
-
-    def steps_html(self) -> str:
-        """Return the steps and their states as an HTML table."""
-        return render_steps(
-            (state, self.plan[name].title) for name, state in self._build_step_labels().items()
-        )
+        return {name: format_step_status(self.plan[name], state) for name, state in self.steps.items()}
 
     def html(self) -> str:
         """Return the static view that a saved notebook shows."""
-        counts = format_state_counts(self._build_step_labels())
-        heading = f"{self.plan.title}, {len(self.plan)} steps: {counts}"
-        states = compute_expected_states(self.plan, self.topology, self._step_states)
-        figure = plot_topology(self.topology, timeline_state=states, compact=True)
-        picture = Picture(figure, describe_expected_states(states)).html()
-        steps = f"<details><summary>All steps</summary>{self.steps_html()}</details>"
-        return f"<p><b>{escape(heading)}</b></p>{picture}{steps}"
+        labels = self._build_step_labels()
+        heading = f"{self.plan.title}, {len(self.plan)} steps: {format_state_counts(labels)}"
+        figure = plot_topology(self.topology, timeline_state=self._cluster_view.states, compact=True)
+        picture = Picture(figure, self._cluster_view.describe()).html()
+        steps = render_steps((state, self.plan[name].title) for name, state in labels.items())
+        return (
+            f"<p><b>{escape(heading)}</b></p>{picture}<details><summary>All steps</summary>{steps}</details>"
+        )
+
+    @synchronized
+    def _summarize(self) -> str:
+        return f"{self!r}. {self._cluster_view.describe()}"
 
     def log_html(self, step: str = "") -> str:
         """Return the latest log lines of the run, or of one step, newest first."""
         return render_log(self.plan, self._records, step)
 
     def settle(self) -> bool:
-        """Wait until the AWS account is displayed; return False on a timeout."""
-        return self._account_worker.wait_until_idle()
+        """Wait until the AWS account and the cluster are displayed; return False on a timeout."""
+        return self._account_worker.wait_until_idle() and self._cluster_view.settle()
 
     def _show_account(self, account: str) -> None:
         set_if_changed(self._destination, render_destination(self.plan, self.target, account))
@@ -393,35 +388,36 @@ class BringUpPanel(Panel):
 
         self._status, self._log, self._preview, self._prompt = (widgets.HTML() for _ in range(4))
         self._step_log, self._destination = widgets.HTML(), widgets.HTML()
-        self._changes = widgets.HTML(render_plan_changes(self.plan, self.topology, self.target))
+        self._changes = widgets.HTML(render_plan_changes(self.plan, self.topology, self._spec_edits))
         self._show_account("checking …")
         self._account_worker.submit(self.target)
         auto_width = {"layout": {"width": "auto"}, "style": {"description_width": "initial"}}
         self._bar = widgets.IntProgress(max=max(1, len(self.plan)), description="Progress", **auto_width)
         self._approval_input = widgets.Text(description="Approval", continuous_update=True, **auto_width)
-        self._approval_input.observe(lambda _: self._refresh(), names="value")
+        self._approval_input.observe(lambda _: self._show_message(""), names="value")
         self._steps = StepList(
-            titles=[[step.id, f"{n}. {step.title}"] for n, step in enumerate(self.plan, 1)],
             stands=self._build_step_labels(),
             phases=phases(self.plan, self.topology),
             irreversible=[step.id for step in self.plan.changes if is_irreversible(self.plan, step)],
         )
         self._steps.observe(lambda _: self._show_selection(), names="chosen")
+        label = f"Show the unchanged steps ({len(self._unchanged_steps)})"
+        self._show_unchanged = widgets.Checkbox(description=label, indent=False)
+        self._show_unchanged.observe(lambda _: self._show_steps(), names="value")
         # Widgets that can grow come after the buttons, so that the buttons never move under the pointer.
         controls = [
             self._destination,
             self._prompt,
             self._approval_input,
             widgets.HBox(self._build_buttons()).add_class("meshlab-buttons"),
-            self._changes,
             self._bar,
             self._status,
             self._steps.add_class("meshlab-step-box"),
+            *([self._show_unchanged] if self._unchanged_steps else []),
             widgets.VBox([self._preview, self._step_log]).add_class("meshlab-preview-box"),
         ]
-        self._steps.chosen = next((step.id for step in self.plan), "")
-        self.diagram = Diagram(self.topology, show_pods=False, narrow=True)
-        return [build_split(controls, self.diagram), widgets.VBox([self._log]).add_class("meshlab-log-box")]
+        beside = widgets.VBox([self._changes, self.diagram]).add_class("meshlab-beside")
+        return [build_split(controls, beside), widgets.VBox([self._log]).add_class("meshlab-log-box")]
 
     def _build_buttons(self) -> list[widgets.Button]:
         import ipywidgets as widgets
@@ -433,11 +429,11 @@ class BringUpPanel(Panel):
             control.on_click(lambda _: self._on_click(control, action, busy_label))
             return control
 
-        self._next = make_button(
-            "Next step", "Run one step, then pause", lambda: self._advance(RunHandle.step, step=True)
-        )
+        self._next = make_button("Next step", "Run one step, then pause", self._run_next_step)
         self._run_to = make_button(
-            "Run to here", "Run up to and including the selected step", self._run_to_selection
+            "Run to here",
+            "Run up to and including the selected step",
+            lambda: self._run_until(self._steps.chosen),
         )
         self._run_all = make_button(
             "Run all",
@@ -454,40 +450,50 @@ class BringUpPanel(Panel):
 
     @synchronized
     def _on_click(self, button: widgets.Button, action: Callable[[], None], busy_label: str) -> None:
-        # The second half of a double click arrives before the browser disables the button.
-        if button.disabled:
-            return
-        self._message = f"▶ {busy_label} …"
-        self._show_status()
         try:
-            action()
-            self._message = ""
-            self._refresh()
+            # A double click, or another tab, may have moved the run since the browser showed this button.
+            self._follow()
+            if not button.disabled:
+                self._show_message(f"▶ {busy_label} …")
+                action()
+                self._show_message("")
         except MeshlabError as error:
-            self._message = f"✖ {error}"
-            self._show_status()
+            self._show_message(f"✖ {error}")
+
+    @synchronized
+    def _show_message(self, message: str) -> None:
+        """Show a message until the user types or clicks, or the run moves on."""
+        self._refresh()
+        self._message = message
+        self._show_status()
 
     @synchronized
     def _show_selection(self) -> None:
         step = self.plan[self._steps.chosen]
         set_if_changed(self._preview, render_step_preview(self.plan, step, self._step_impacts, self.topology))
-        set_if_changed(self._step_log, self.log_html(step.id))
-        self._enable_buttons()
+        self._show_steps()
+        self._refresh()
 
     @synchronized
     def _refresh(self) -> None:
         if self._container is None:
             return
+        is_running = self._state in _ACTIVE_STATES
+        next_step = self._run_status.next_step if self._run_status else None
+        if (self._state, next_step) != self._position:
+            self._position, self._position_since_s = (self._state, next_step), time.monotonic()
+            self._message = ""
+            if not (is_running and self._steps.chosen):
+                self._select_next_step()
+            if self._state == "failed":
+                threading.Thread(target=self.follow_another, name="meshlab-another", daemon=True).start()
         if self._rendered_record_count != len(self._records):
-            self._rendered_record_count = len(self._records)
-            self._show_progress()
-        if self._state in _ACTIVE_STATES:
-            self._stopped_step_id = ""
-        elif self._run_status and (step := self._run_status.next_step) and step.id != self._stopped_step_id:
-            self._stopped_step_id = self._steps.chosen = step.id
+            self._show_steps()
+        selected = self.plan[self._steps.chosen] if self._steps.chosen else None
+        self._cluster_view.follow(self.steps, selected, is_running=is_running)
         prompt = render_approval_prompt(self.plan, self._approval_input.value, self.run is not None)
         set_if_changed(self._prompt, prompt)
-        if self.run is not None:  # The summary is for the approval. The run's status needs its space.
+        if self.run is not None:  # The summary is for the approval. The diagram needs its space.
             set_if_changed(self._changes, "")
         if self._state == "needs-you":
             self._approval_input.disabled = False  # for a phrase that names data to wipe
@@ -498,46 +504,44 @@ class BringUpPanel(Panel):
         self._show_status()
         self._heartbeat.advice = self.advice()
 
-    def _show_progress(self) -> None:
-        self._bar.value = sum(state in COMPLETED_STATES for state in self._step_states.values())
-        self._steps.stands = self._build_step_labels()
+    def _select_next_step(self) -> None:
+        """Select the step that has failed, or else the next one that has work to do."""
+        failed = [name for name, state in self.steps.items() if state in FAILURE_HEADLINES]
+        upcoming = [step.id for step in self._list_upcoming_steps() or self.plan.steps[-1:]]
+        self._steps.chosen = next(iter([*failed, *upcoming]), "")
+
+    @synchronized
+    def _show_steps(self) -> None:
+        """Show the progress. An unchanged step is listed only on request, or if the run found work for it."""
+        self._rendered_record_count = len(self._records)
+        idle = {name for name, state in self.steps.items() if state in ("waiting", "adopted")}
+        folded = (
+            set() if self._show_unchanged.value else (self._unchanged_steps & idle) - {self._steps.chosen}
+        )
+        numbered = enumerate(self.plan, 1)
+        with self._steps.hold_sync():
+            self._steps.stands = self._build_step_labels()
+            self._steps.titles = [
+                [step.id, f"{n}. {step.title}"] for n, step in numbered if step.id not in folded
+            ]
+        self._bar.value = len(self._completed_steps)
         set_if_changed(self._log, self.log_html())
-        if self._steps.chosen:
-            set_if_changed(self._step_log, self.log_html(self._steps.chosen))
-        if (
-            states := compute_expected_states(self.plan, self.topology, self._step_states)
-        ) != self._diagram_states:
-            self._diagram_states = states
-            self.diagram.show(states, describe_expected_states(states))
+        set_if_changed(self._step_log, self.log_html(self._steps.chosen) if self._steps.chosen else "")
 
     @synchronized
     def _show_status(self) -> None:
         is_error = self._message.startswith("✖") or self._state in FAILURE_HEADLINES
-        caution = self._run_status is not None and self._run_status.pause_reason == "irreversible"
-        if is_error:
-            role, style = "alert", " bad"
-        elif caution:
-            role, style = "alert", " caution"
-        else:
-            role, style = "status", ""
-        text = "<br>".join(
-            escape(line) for line in (*self._build_status_lines(), *self._message.splitlines()) if line
+        lines = [*self._build_status_lines(), *self._message.splitlines()]
+        set_if_changed(
+            self._status, render_run_status(self._run_status, lines, self._warnings, is_error=is_error)
         )
-        if billing := get_idle_billing(self._run_status):
-            text += render_billing(billing)
-        text += render_collapsed(f"Preflight warnings ({len(self._warnings)})", self._warnings)
-        set_if_changed(self._status, f'<div role="{role}" class="meshlab-status{style}">{text}</div>')
-        if is_error:
-            self._bar.bar_style = "danger"
-        else:
-            self._bar.bar_style = "success" if self._state == "done" else "info"
+        self._bar.bar_style = "danger" if is_error else "success" if self._state == "done" else "info"
 
     def _enable_buttons(self) -> None:
-        blocked = self._state in (*_ACTIVE_STATES, "done", "superseded")
+        is_new_pause = self._state == "paused" and time.monotonic() < self._position_since_s + DOUBLE_CLICK_S
+        blocked = is_new_pause or self._state in (*_ACTIVE_STATES, "done", "superseded")
         self._next.disabled = self._run_all.disabled = blocked
-        self._run_to.disabled = (
-            blocked or self._step_states.get(self._steps.chosen, "done") in COMPLETED_STATES
-        )
+        self._run_to.disabled = blocked or self.steps.get(self._steps.chosen, "done") in COMPLETED_STATES
         self._pause.disabled = not (self._state == "running" and self._run_status and self._run_status.alive)
         self._abort.disabled = not (self._run_status and self._run_status.open and self._run_status.alive)
 
@@ -568,14 +572,12 @@ class BringUpPanel(Panel):
                     self._read_journal()
                     self._refresh()
                 except MeshlabError as error:
-                    self._message = f"✖ {error}"
-                    self._show_status()
+                    self._show_message(f"✖ {error}")
                     return
-                if self._run_status and self._run_status.outcome.final and not self._run_status.alive:
-                    break
+                # A run that has failed can be continued from elsewhere.
+                if self._run_status and not (self._run_status.open or self._run_status.alive):
+                    return
                 self._following = True
-        if self._state == "failed":
-            threading.Thread(target=self.follow_another, name="meshlab-another", daemon=True).start()
 
     def follow_another(self) -> None:
         """Show the progress of another operator's run on this cluster until it ends. Read-only.
@@ -585,11 +587,11 @@ class BringUpPanel(Panel):
         try:
             remote_run = remote_runs.describe_remote_run(self.topology, self.target)
             for line in remote_runs.follow_remote_run(self.topology, self.target) if remote_run else ():
-                self._message = f"◐ {line}"
-                self._show_status()
+                self._show_message(f"◐ {line}")
+            if remote_run:
+                self._show_message("")
         except MeshlabError as error:
-            self._message = f"✖ {error}"
-            self._show_status()
+            self._show_message(f"✖ {error}")
 
     def __repr__(self) -> str:
         counts = format_state_counts(self._build_step_labels())

@@ -14,6 +14,8 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from filelock import FileLock, Timeout
+
 from meshlab.base.units import humanize_duration
 from meshlab.incident.collect.files.store import LOGS_FOLDER, STATEMENT_FILE
 from meshlab.incident.edits.model import EpisodeEdits
@@ -33,7 +35,10 @@ if TYPE_CHECKING:
 
 BASELINE_S, RECORDING_S = 10.0, 75.0
 """Recording time before the fault, and in total."""
+POLL_S = 1.0
 REQUESTS_FILE = "requests.json"
+_LOCK_FILE = "drill.lock"
+"""Locked during a recording, so that every panel of the emulator knows of it. It is released if the kernel dies."""
 _MAX_DRAIN_S = 600.0
 """How long the last requests may take, with all their retries."""
 
@@ -42,6 +47,7 @@ class BreakPanel(Panel):
     """Inject a fault into the emulated cluster and record the incident.
 
     Meanwhile it sends requests to each chain. The recording has their counters, and a statement of the fault.
+    The faults that the panel names are read from the emulator.
 
     Each recording gets its own directory and is never deleted. The panel shows the latest one. ``fault_options`` holds
     the selectable faults, and ``fault`` the selected one.
@@ -53,7 +59,7 @@ class BreakPanel(Panel):
     folder
         The directory for the first incident; the next one goes beside it (``incident-2``).
     seconds
-        The total length of a recording.
+        The total length of a recording. With 0, the button injects the fault without one.
     baseline_s
         Seconds of healthy baseline to record before the fault is injected.
     """
@@ -86,12 +92,36 @@ class BreakPanel(Panel):
         self._elapsed_s = 0.0
         self._injected_at: float | None = None
         self._unresponsive = self._message = self._error = ""
+        self._shown_state: object = None
+        self._shown_faults: list[str] | None = None
         self._worker: threading.Thread | None = None
 
     @property
     def watching(self) -> bool:
-        """Whether a recording is in progress."""
-        return self._worker is not None and self._worker.is_alive()
+        """Whether a recording is in progress, of this panel or another."""
+        if self._worker is not None:
+            return True
+        if not (self.target.directory / _LOCK_FILE).exists():
+            return False
+        try:
+            self._lock_recording().release()
+        except MeshlabError:
+            return True
+        return False
+
+    def _lock_recording(self) -> FileLock:
+        # The timeout outlasts another panel's test of the lock.
+        lock = FileLock(self.target.directory / _LOCK_FILE, timeout=0.05, thread_local=False)
+        try:
+            lock.acquire()
+        except Timeout:
+            raise MeshlabError("a recording is already in progress: wait for it to finish") from None
+        return lock
+
+    @property
+    def faults(self) -> list[str]:
+        """The emulator's active faults, such as ``worker-6 lost power``."""
+        return [entry["text"] for entry in self._call("/fault")["faults"]]
 
     @property
     def folder(self) -> Path:
@@ -128,34 +158,29 @@ class BreakPanel(Panel):
         """Start recording in the background and inject the selected fault after `baseline_s` seconds."""
         if self.watching:
             return
-        self._error = self._message = ""
+        arguments = (self._lock_recording(), self._get_next_folder(), self.fault)
+        self._begin(
+            threading.Thread(target=self._run_recording, args=arguments, name=self.name, daemon=True)
+        ).start()
+
+    def _begin(self, worker: threading.Thread) -> threading.Thread:
+        self._error = self._message = self._unresponsive = ""
         self._elapsed_s = 0.0
         self._injected_at = None
-        worker = threading.Thread(
-            target=self._run_recording,
-            args=(self._get_next_folder(), self.fault),
-            name="meshlab-break-panel",
-            daemon=True,
-        )
         self._worker = worker
-        worker.start()
+        return worker
 
     def record(self, progress: Callable[[int, int], None] | None = None) -> Path:
         """Record a new incident in the calling thread and return its folder.
 
         `progress` receives the elapsed and the total seconds.
         """
+        if not self.seconds:
+            raise MeshlabError("this drill records nothing: give it a `duration`, or call inject()")
         with self._lock:
-            if self.watching:
-                raise MeshlabError("a recording is already in progress: wait for it to finish")
-            self._error = self._message = ""
-            self._elapsed_s = 0.0
-            self._injected_at = None
-            self._worker, folder = threading.current_thread(), self._get_next_folder()
-        try:
-            self._run_recording(folder, self.fault, progress)
-        finally:
-            self._worker = None
+            lock, folder = self._lock_recording(), self._get_next_folder()
+            self._begin(threading.current_thread())
+        self._run_recording(lock, folder, self.fault, progress)
         if self._error:
             raise MeshlabError(self._error)
         return folder
@@ -163,6 +188,24 @@ class BreakPanel(Panel):
     def inject(self) -> None:
         """Inject the selected fault now, without a recording."""
         self._post_fault(dict(self.fault.body))
+
+    def require_fault(self) -> None:
+        """Stop the notebook here unless the machine has a fault, or a new server has replaced it.
+
+        With ``MESHLAB_APPROVE`` set, inject the selected fault instead.
+
+        Raises
+        ------
+        NotYet
+            The button has not been pressed.
+        """
+        state = self._call("/fault")
+        affected = [name for entry in state["faults"] for name in entry["components"]]
+        if self.machine in (*affected, *state["replaced"]):
+            return
+        if not is_preapproved(self.target):
+            raise NotYet(f"{self.machine} is running: press `{self._get_button_label()}`, then run all cells")
+        self.inject()
 
     def replace_hardware(self) -> None:
         """Swap the bare-metal machine, which must be powered off, for a new server with empty disks, and boot that.
@@ -173,15 +216,16 @@ class BreakPanel(Panel):
             The machine is running, or is an EC2 instance.
         """
         self._post_fault({"fault": "replace-hardware", "component": self.machine})
-        self._post_fault({"fault": "heal", "component": self.machine})
 
     @synchronized
     def heal(self) -> None:
         """Remove all injected faults and power the machine back on. That is refused during a recording."""
         if self.watching:
             raise MeshlabError("a recording is in progress: heal the cluster when it has finished")
+        text = self._post_fault({"fault": "heal"})
         self._error = ""
-        self._message = f"● {self._post_fault({'fault': 'heal'})}"
+        self._refresh()
+        self._message = f"● {text}"
         if self._machine_needs_unseal:
             self._message += (
                 ". A Vault pod that lost power is now sealed and needs its unseal keys: "
@@ -203,8 +247,8 @@ class BreakPanel(Panel):
         """
         if not self.recorded and not self.watching and is_preapproved(self.target):
             self.start()
-        if self._worker is not None and is_preapproved(self.target):
-            self._worker.join()
+        if (worker := self._worker) and is_preapproved(self.target):
+            worker.join()
         if self._error:
             raise MeshlabError(self._error)
         if not self.recorded:
@@ -217,10 +261,15 @@ class BreakPanel(Panel):
         return self.folder
 
     def _get_button_label(self) -> str:
-        return f"Record and {self.fault.button_label}"
+        label = self.fault.button_label
+        return f"Record and {label}" if self.seconds else label[0].upper() + label[1:]
 
     def _run_recording(
-        self, folder: Path, fault: FaultOption, report: Callable[[int, int], None] | None = None
+        self,
+        lock: FileLock,
+        folder: Path,
+        fault: FaultOption,
+        report: Callable[[int, int], None] | None = None,
     ) -> None:
         from meshlab.emulate.traffic import list_callers, use_new_connections
         from meshlab.incident.watch import watch
@@ -233,7 +282,6 @@ class BreakPanel(Panel):
                 self._post_fault(dict(fault.body))
             if report:
                 report(int(now), int(end))
-            self._refresh()
 
         try:
             self._replace_traffic(list_callers(self.topology))
@@ -251,7 +299,10 @@ class BreakPanel(Panel):
             self._error = str(error)
             with suppress(MeshlabError):
                 self._replace_traffic(())
-        self._worker = None
+        finally:
+            with self._lock:
+                lock.release()
+                self._worker = None
         self._refresh()
 
     def _save_drill(self, folder: Path, fault: FaultOption, start: float, end: float) -> None:
@@ -270,25 +321,29 @@ class BreakPanel(Panel):
 
     def _replace_traffic(self, all_callers: Sequence[Callers]) -> dict[str, Any]:
         """Send the requests of these callers from now on. Return the counters of the earlier ones."""
-        from meshlab.emulate.control import SupervisorClient
-
-        body = {"callers": list(map(asdict, all_callers))}
-        return SupervisorClient.load(self.target.directory).call("/traffic", body, _MAX_DRAIN_S)
+        return self._call("/traffic", {"callers": list(map(asdict, all_callers))}, _MAX_DRAIN_S)
 
     def _post_fault(self, body: dict[str, Any]) -> str:
+        return str(self._call("/fault", body)["text"])
+
+    def _call(self, path: str, body: dict[str, Any] | None = None, timeout_s: float = 60.0) -> dict[str, Any]:
         from meshlab.emulate.control import SupervisorClient
 
-        return str(SupervisorClient.load(self.target.directory).call("/fault", body)["text"])
+        return SupervisorClient.load(self.target.directory).call(path, body, timeout_s)
 
     def status(self) -> str:
         """Return the recording's status in one line."""
         if self._error:
             return f"✖ {self._error}"
-        if self.watching:
-            phase = self.fault.status_label if self._injected_at else "no fault injected yet"
+        if self._worker is not None:
+            phase = "the fault was injected" if self._injected_at else "the fault is yet to come"
             unresponsive = f"; unresponsive: {self._unresponsive}" if self._unresponsive else ""
             elapsed, total = map(humanize_duration, (round(self._elapsed_s), self.seconds))
             return f"▶ recording, {elapsed} of {total}: {phase}{unresponsive}"
+        if self.watching:
+            return "▶ another panel is recording"
+        if not self.seconds:
+            return ""
         if self.recorded:
             recorded_at = time.strftime("%H:%M", time.localtime((self.folder / HEADER_FILE).stat().st_mtime))
             return (
@@ -299,6 +354,8 @@ class BreakPanel(Panel):
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
+        if not self.seconds:
+            return f"<p>{escape(self._describe_faults())}</p>"
         if not self.recorded:
             return f"<p>○ {escape(self._get_button_label())}: no incident recorded yet</p>"
         from meshlab.views.plots.timeline import plot_timeline
@@ -328,7 +385,7 @@ class BreakPanel(Panel):
         self._heal_button = widgets.Button(
             description="Heal", icon="medkit", tooltip="remove all injected faults", layout=auto_width
         )
-        self._button.on_click(lambda _: self._run_action(self.start))
+        self._button.on_click(lambda _: self._run_action(self._inject_on_click))
         self._heal_button.on_click(lambda _: self._run_action(self.heal))
         self._bar = widgets.FloatProgress(
             max=self.seconds, description="watched", layout=widgets.Layout(width="98%")
@@ -337,32 +394,70 @@ class BreakPanel(Panel):
         buttons = widgets.HBox(
             [self._choice, self._button, self._heal_button], layout=widgets.Layout(flex_flow="row wrap")
         )
-        return [buttons, self._bar, self._status]
+        threading.Thread(target=self._poll_emulator, name=self.name, daemon=True).start()
+        return [buttons, self._bar, self._status] if self.seconds else [buttons, self._status]
+
+    def _poll_emulator(self) -> None:
+        """Follow the faults and the recording until the widget is closed. Anyone may inject or heal a fault."""
+        while self._heartbeat.comm is not None:
+            time.sleep(POLL_S)
+            self._refresh()
+
+    def _inject_on_click(self) -> None:
+        self._refresh()  # A double click, or another panel, may have disabled the button.
+        if self._button.disabled:
+            return
+        if self.seconds:
+            self.start()
+        else:
+            self.inject()
 
     @synchronized
     def _select_fault(self, fault: FaultOption) -> None:
         self.fault = fault
 
+    @synchronized
     def _run_action(self, action: Callable[[], None]) -> None:
+        self._error = self._message = ""
         try:
             action()
         except MeshlabError as error:
-            self._error = str(error)
+            self._refresh()
+            self._message = f"✖ {error}"
         self._refresh()
+
+    def _describe_faults(self) -> str:
+        """Read the active faults from the emulator, and say what is still broken."""
+        try:
+            self._shown_faults = self.faults
+        except MeshlabError as error:
+            self._shown_faults = None
+            return f"? The faults are unknown: {error}"
+        return (
+            f"▲ Still broken: {'; '.join(self._shown_faults)}."
+            if self._shown_faults
+            else "● No fault is active."
+        )
 
     @synchronized
     def _refresh(self) -> None:
         if self._container is None:
             return
-        self._choice.disabled = self._button.disabled = self._heal_button.disabled = self.watching
+        faults, is_watching = self._describe_faults(), self.watching
+        if (faults, is_watching) != self._shown_state:  # A message is about the state in which it appeared.
+            self._shown_state, self._message = (faults, is_watching), ""
+        self._choice.disabled = self._heal_button.disabled = is_watching
+        # A recording needs a healthy baseline.
+        self._button.disabled = is_watching or bool(self._shown_faults)
         self._button.description = self._get_button_label()
-        self._button.tooltip = (
-            f"record the emulated cluster for {humanize_duration(self.seconds)};"
-            f" after {humanize_duration(self.baseline_s)} {self.fault.title}"
-        )
+        if self.seconds:
+            self._button.tooltip = (
+                f"record the emulated cluster for {humanize_duration(self.seconds)};"
+                f" after {humanize_duration(self.baseline_s)} {self.fault.title}"
+            )
         self._bar.value = self.seconds if self.recorded else self._elapsed_s
-        markup = "<br>".join(escape(text) for text in (self.status(), self._message) if text)
-        set_if_changed(self._status, render_status(markup, is_error=bool(self._error)))
+        markup = "<br>".join(escape(text) for text in (self.status(), faults, self._message) if text)
+        set_if_changed(self._status, render_status(markup, is_error="✖" in markup))
 
     def __repr__(self) -> str:
         outcome = f": recorded {self.fault.title}" if self.recorded else ""

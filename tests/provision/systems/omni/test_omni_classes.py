@@ -4,18 +4,21 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from fakes.omni_site import OmniSite, with_machine_class
 from meshlab.live.omni import clusters, machine_labels
 from meshlab.live.omni import resources as types
-from meshlab.live.omni.client import OmniError
+from meshlab.live.omni.client import OmniClient, OmniError
 from meshlab.live.omni.template import DesiredResource
 from meshlab.live.target import Target
 from meshlab.model import Topology
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.calls import find_machine, list_eligible_machines
+from meshlab.provision.systems.omni.steps import add_stale_machine_steps
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from support import clock
@@ -102,6 +105,33 @@ def test_cluster_label_resolves_duplicate_address(tmp_path: Path, target: Target
         assert find_uuid() == site.worker.hardware.uuid
         set_labels(site, site.worker.hardware.uuid, {machine_labels.CLUSTER_LABEL: "another"})
         assert find_uuid() == site.master.hardware.uuid
+
+    run_with_omni(tmp_path, target, scenario)
+
+
+def test_a_plan_removes_a_stale_machine_whose_address_another_one_has(
+    tmp_path: Path, target: Target, cluster: Topology, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def scenario(site: OmniSite, context: OperationContext) -> None:
+        stale, new = site.worker.hardware.uuid, site.master.hardware.uuid
+        address = cluster.machine("worker-1").address
+        list_machines = OmniClient.machines
+
+        def share_address(client: OmniClient) -> list[Any]:
+            machines = list_machines(client)
+            for machine in machines:
+                machine.spec.network.addresses[:] = [f"{address}/24"]
+                machine.spec.connected = machine.id == new
+            return machines
+
+        monkeypatch.setattr(OmniClient, "machines", share_address)
+        assert find_machine(site.client.machines(), address).id == new
+        builder = PlanBuilder(cluster, target, mode="omni")
+        add_stale_machine_steps(builder, context)
+        (step,) = builder.steps
+        assert step.natural_key == stale
+        create_operation(step).undo(context)
+        clock.until(lambda: [machine.id for machine in site.client.machines()] == [new], "its removal")
 
     run_with_omni(tmp_path, target, scenario)
 

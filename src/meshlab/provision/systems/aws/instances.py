@@ -113,7 +113,6 @@ class Ec2Instance(AwsOperation):
     """
 
     name = "aws.instance"
-    traits = Trait.IRREVERSIBLE_REMOVAL
     kind = "instance"
     repeatable = True
     read_actions = ("ec2:DescribeInstances", "ec2:DescribeInstanceAttribute", "ec2:DescribeVolumes")

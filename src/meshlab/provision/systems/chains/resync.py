@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from meshlab.live.chains import get_pinned_machine
 from meshlab.model import Topology, Workload
 from meshlab.model.chains.recovery import estimate_recovery
+from meshlab.provision.plan.changes import is_joining
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.chains.rollout import applies_replica, get_replica_and_workload
@@ -21,7 +22,8 @@ def describe_resyncs(plan: Plan, topology: Topology) -> list[str]:
     for step, workload in _iter_replica_steps(plan, topology):
         operation = ApplyManifest.from_step(step)
         machine = get_pinned_machine(operation.manifest["spec"]["template"]["spec"])
-        if not _is_joining(plan, machine):
+        # An EC2 instance has no inspection, so only its wait shows that it is new.
+        if not (is_joining(plan, machine) or plan.actions.get(f"omni/{machine}-joined") is Action.WAIT):
             continue
         duration = estimate_recovery(topology, workload, operation.machine).describe_first_sync()
         warnings.append(
@@ -54,12 +56,6 @@ def _iter_replica_steps(plan: Plan, topology: Topology) -> Iterator[tuple[Step, 
     for step in filter(applies_replica, plan):
         if workload := workloads.get(get_replica_and_workload(step)[1]):
             yield step, workload
-
-
-def _is_joining(plan: Plan, machine: str) -> bool:
-    """Return whether the plan configures a machine for the first time, or waits for it to join Omni."""
-    join_actions = {f"talos/{machine}-config": Action.CREATE, f"omni/{machine}-joined": Action.WAIT}
-    return any(plan.actions.get(step) is action for step, action in join_actions.items())
 
 
 def _has_existing_control_plane(plan: Plan, topology: Topology) -> bool:

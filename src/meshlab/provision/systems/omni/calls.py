@@ -86,10 +86,16 @@ def list_eligible_machines(context: OperationContext, omni: OmniClient) -> list[
     ]
 
 
+def is_stale(machine: Resource) -> bool:
+    """Return whether a machine is disconnected and in no cluster, as a server is that was swapped before its use."""
+    return not (machine.spec.connected or machine.spec.cluster)
+
+
 def find_machine(machines: list[Resource], address: str, instance: str = "") -> Resource | None:
     """Return the Omni machine that matches a machine of the spec, or None if it has not joined.
 
-    EC2 machines match by instance ID, others by address. A connected machine with the cluster label is preferred.
+    EC2 machines match by instance ID, others by address. A connected machine with the cluster label is preferred, and
+    a stale one is passed over.
 
     Raises
     ------
@@ -105,12 +111,12 @@ def find_machine(machines: list[Resource], address: str, instance: str = "") -> 
     preferred = [
         machine for machine in candidates if machine.spec.connected and CLUSTER_LABEL in machine.labels
     ]
-    candidates = preferred or candidates
+    candidates = preferred or [machine for machine in candidates if not is_stale(machine)] or candidates[:1]
     if len(candidates) > 1:
         names = ", ".join(machine.id for machine in candidates)
         raise StepFailed(
-            f"Omni has {len(candidates)} machines at {address}: {names}; delete the stale ones in Omni, or"
-            f" set the label {CLUSTER_LABEL} to the cluster name on the correct one",
+            f"Omni has {len(candidates)} machines at {address}: {names}; plan again once Omni shows the old ones"
+            f" as disconnected, or set the label {CLUSTER_LABEL} to the cluster name on the correct one",
             "needs-you",
         )
     return candidates[0] if candidates else None

@@ -7,7 +7,6 @@ from functools import partial
 
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
-from meshlab.provision.plan.traits import Trait
 from meshlab.provision.systems.aws.instances import get_recorded_ids
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
@@ -21,7 +20,6 @@ class OmniClusterMember(Operation):
     """A machine's cluster membership, for removal only. Omni removes the machine from etcd and wipes it."""
 
     name = "omni.member"
-    traits = Trait.IRREVERSIBLE_REMOVAL
     systems = ("omni",)
     destroys = Destroys.NOTHING
     destroys_when_undone = Destroys.MACHINE
@@ -86,7 +84,10 @@ class OmniClusterMember(Operation):
 
 @dataclass(kw_only=True)
 class StaleOmniMachines(Operation):
-    """Omni's records of terminated instances, for removal only. On-premises machines stay registered for reuse."""
+    """Omni's records of terminated instances, for removal only.
+
+    On-premises machines stay registered for reuse, except the stale ones that `uuids` names.
+    """
 
     name = "omni.forgotten"
     changed_systems = ()
@@ -96,6 +97,10 @@ class StaleOmniMachines(Operation):
     destroys_when_undone = Destroys.NOTHING
 
     addresses: list[str]
+    uuids: list[str] | None = None
+
+    def name_resource(self) -> str:
+        return f"the stale machine at {', '.join(self.addresses)} in Omni" if self.uuids else ""
 
     def probe(self, context: OperationContext) -> Probe:
         stale = self._find_stale_uuids(context)
@@ -109,7 +114,9 @@ class StaleOmniMachines(Operation):
         instances = (
             machine
             for machine in machines
-            if machine.spec.platform_metadata.instance_id in recorded_ids
+            if (
+                machine.spec.platform_metadata.instance_id in recorded_ids or machine.id in (self.uuids or ())
+            )
             and not machine.spec.cluster
             and any(has_address(machine, address) for address in self.addresses)
         )

@@ -12,7 +12,13 @@ from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.machine_settings import PlannedNode
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.omni.calls import connect_to_omni, read_layout_version
+from meshlab.provision.systems.omni.calls import (
+    connect_to_omni,
+    has_address,
+    is_stale,
+    list_eligible_machines,
+    read_layout_version,
+)
 from meshlab.provision.systems.omni.checks import CheckOmniAccount
 from meshlab.provision.systems.omni.cluster_removal import DeleteOmniCluster
 from meshlab.provision.systems.omni.clusters import OmniClusterReady, SyncOmniCluster
@@ -144,6 +150,31 @@ def add_omni_steps(builder: PlanBuilder) -> None:
         natural_key="secret store",
     )
     _add_etcd_and_mesh_waits(builder, ready_step, talosconfig_step)
+
+
+def add_stale_machine_steps(builder: PlanBuilder, context: OperationContext) -> None:
+    """Add the removal from Omni of each stale machine whose address another one now has."""
+    if builder.mode != "omni" or "omni" not in context.connections.systems or context.is_modelled:
+        return
+    try:
+        with connect_to_omni(context, "reading the machines from Omni") as omni:
+            known_machines = list_eligible_machines(context, omni)
+    except MeshlabError:  # The plan's steps report it.
+        return
+    for machine in builder.topology.machines:
+        candidates = [known for known in known_machines if has_address(known, machine.address)]
+        uuids = sorted(known.id for known in candidates if is_stale(known))
+        if machine not in builder.cloud_machines and 0 < len(uuids) < len(candidates):
+            builder.add(
+                f"omni/{machine.name}-stale",
+                StaleOmniMachines(addresses=[machine.address], uuids=uuids),
+                title=f"Remove the stale machine at the address of {machine.name} from Omni",
+                why="It is disconnected and in no cluster, and another machine has its address. No disk is erased.",
+                duration=OMNI_CALL_DURATION,
+                needs=["omni/account"],
+                intent="remove",
+                natural_key=", ".join(uuids),
+            )
 
 
 def add_join_token_steps(builder: PlanBuilder, *, media: bool = False) -> None:

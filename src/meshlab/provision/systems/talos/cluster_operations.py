@@ -235,7 +235,6 @@ class RemoveEtcdMember(Operation):
     """
 
     name = "talos.member"
-    traits = Trait.IRREVERSIBLE_REMOVAL
     systems = ("talos",)
     destroys = Destroys.NOTHING
     destroys_when_undone = Destroys.RAFT_MEMBER
@@ -300,7 +299,6 @@ class RejoinEtcd(RemoveEtcdMember):
     """Wipe a non-voting node's etcd data and reboot it, so that it rejoins."""
 
     name = "talos.rejoin"
-    traits = Trait.IRREVERSIBLE
     repeatable = True
     destroys = Destroys.EPHEMERAL
 

@@ -122,7 +122,6 @@ class ResetMachine(MachineOperation):
     """Remove a machine's config. This is the form of `ApplyConfiguration` in a step whose intent is ``remove``."""
 
     name = "talos.config"
-    traits = Trait.IRREVERSIBLE_REMOVAL
     repeatable = True
     destroys_when_undone = Destroys.SYSTEM_VOLUMES
 
@@ -176,7 +175,6 @@ class ApplyConfiguration(MachineOperation):
     """
 
     name = "talos.config"
-    traits = Trait.IRREVERSIBLE_REMOVAL
     repeatable = True
     destroys = Destroys.INSTALL_DISK
 

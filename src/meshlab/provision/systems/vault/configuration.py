@@ -364,7 +364,6 @@ class RevokeRoot(VaultOperation):
     """Revoke the root token, leaving only the configured auth methods."""
 
     name = "vault.revoke-root"
-    traits = Trait.IRREVERSIBLE
     destroys = Destroys.KEYS
 
     def declare(self) -> Declaration:

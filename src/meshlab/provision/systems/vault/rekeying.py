@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 from meshlab.live.secret import Secret
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
-from meshlab.provision.plan.traits import Trait
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed
@@ -35,7 +34,6 @@ class Rekey(VaultOperation):
     """
 
     name = "vault.rekey"
-    traits = Trait.IRREVERSIBLE
     repeatable = True
     destroys = Destroys.KEYS
 

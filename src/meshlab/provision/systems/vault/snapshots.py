@@ -93,7 +93,6 @@ class RestoreVaultSnapshot(VaultOperation):
     """
 
     name = "vault.restore"
-    traits = Trait.IRREVERSIBLE
     repeatable = True
     destroys = Destroys.LATER_WRITES
 

@@ -18,7 +18,6 @@ class FaultOption:
 
     title: str
     button_label: str
-    status_label: str
     body: Mapping[str, object] = field(hash=False)
     entry: Mapping[str, object] = field(hash=False)
 
@@ -36,14 +35,12 @@ def list_fault_options(topology: Topology, machine_name: str) -> tuple[FaultOpti
         FaultOption(
             f"{machine_name} loses power",
             f"power off {machine_name}",
-            f"{machine_name} is powered off",
             {"fault": "fail", "component": machine_name},
             {"fail": machine_name},
         ),
         FaultOption(
             f"{machine_name} restarts",
             f"restart {machine_name}",
-            f"{machine_name} was restarted",
             {"fault": "restart", "component": machine_name},
             {"restart": machine_name},
         ),
@@ -58,14 +55,12 @@ def list_fault_options(topology: Topology, machine_name: str) -> tuple[FaultOpti
             FaultOption(
                 f"link {link_name} is cut",
                 f"cut {link_name}",
-                f"{link_name} is cut",
                 {"fault": "partition"} | endpoints,
                 {"partition": [[link.a], [link.b]]},
             ),
             FaultOption(
                 f"link {link_name} gets {slowdown}, with {PACKET_LOSS:.0%} packet loss",
                 f"slow {link_name}",
-                f"{link_name} is {slowdown}",
                 {"fault": "degrade", "latency": ADDED_LATENCY_S, "loss": PACKET_LOSS} | endpoints,
                 {"degrade": [link.a, link.b], "latency": f"{ADDED_LATENCY_S}s", "loss": f"{PACKET_LOSS:.0%}"},
             ),

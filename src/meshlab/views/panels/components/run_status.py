@@ -6,11 +6,12 @@ from collections.abc import Collection, Sequence
 from html import escape
 
 from meshlab.provision.notices import describe_remaining_resources
-from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.preview import format_estimate, format_irreversible_warning
+from meshlab.provision.run.applied_spec import SpecEdits
 from meshlab.provision.run.billing import Billing
 from meshlab.provision.run.progress import format_step_status, prefix_title
-from meshlab.provision.run.status import RunStatus
+from meshlab.provision.run.status import STATE_BY_KIND, RunStatus
 from meshlab.provision.run.stops import find_critical_sequences, irreversible_steps, next_steps
 from meshlab.provision.run.timelines import estimate_remaining_s
 from meshlab.provision.state.backups import describe_outdated_backup
@@ -19,16 +20,6 @@ from meshlab.views.panels.components.panel import render_collapsed
 from meshlab.views.panels.components.steps import format_step_state
 
 MAX_LOG_LINES = 300
-STEP_STATE_BY_RECORD = {
-    RecordKind.INTENT: "working",
-    RecordKind.RESULT: "done",
-    RecordKind.ADOPTED: "adopted",
-    RecordKind.FAILED: "failed",
-    RecordKind.NEEDS_YOU: "needs-you",
-    RecordKind.REFUSED: "refused",
-}
-"""The state of a step after a journal record. "Adopted" means that its result was already in place."""
-COMPLETED_STATES = ("done", "adopted")
 FAILURE_HEADLINES = {
     "failed": "Failed",
     "needs-you": "Blocked, manual action required",
@@ -82,6 +73,22 @@ def get_idle_billing(status: RunStatus | None) -> Billing | None:
     return status.billing if status.open or status.state in FAILURE_HEADLINES else None
 
 
+def render_run_status(
+    status: RunStatus | None, lines: Sequence[str], warnings: Sequence[str], *, is_error: bool
+) -> str:
+    """Render the status box. An error, or a pause before an irreversible step, is an alert."""
+    role, style = "status", ""
+    if is_error:
+        role, style = "alert", " bad"
+    elif status is not None and status.pause_reason == "irreversible":
+        role, style = "alert", " caution"
+    text = "<br>".join(escape(line) for line in lines if line)
+    if billing := get_idle_billing(status):
+        text += render_billing(billing)
+    text += render_collapsed(f"Preflight warnings ({len(warnings)})", warnings)
+    return f'<div role="{role}" class="meshlab-status{style}">{text}</div>'
+
+
 def render_billing(billing: Billing) -> str:
     """Render the monthly rate as one line, which expands to the resources and how to stop the charges."""
     if not billing.charges:
@@ -93,14 +100,21 @@ def render_billing(billing: Billing) -> str:
     )
 
 
+def list_unchanged_steps(plan: Plan) -> set[str]:
+    """Return the steps whose result was in place when the plan was made. A run only confirms that."""
+    return {step for step, action in plan.actions.items() if action in (Action.UNCHANGED, Action.ADOPT)}
+
+
 def describe_next_step(plan: Plan, completed_steps: Collection[str]) -> list[str]:
-    """Describe what the Next step button would run."""
-    steps = next_steps(plan, completed_steps)
+    """Describe what the Next step button would run. It passes over the steps that are unchanged."""
+    steps = next_steps(plan, {*completed_steps, *list_unchanged_steps(plan)})
     if not steps:
         return []
     lines = [f"Next: {steps[0].title}"]
     if steps[0].id in irreversible_steps(plan):
-        lines.append(f"▲ {format_irreversible_warning(plan, steps[0])} Continuing confirms it.")
+        is_reached = steps[0] in next_steps(plan, completed_steps)
+        advice = "Continuing confirms it." if is_reached else "The run pauses before it."
+        lines.append(f"▲ {format_irreversible_warning(plan, steps[0])} {advice}")
     return lines + [
         f"{len(steps)} steps run without a pause: {sequence.reason}."
         for sequence in find_critical_sequences(plan)
@@ -108,12 +122,15 @@ def describe_next_step(plan: Plan, completed_steps: Collection[str]) -> list[str
     ]
 
 
-def describe_drift(plan: Plan) -> str:
-    """Explain why a cluster that was already brought up has pending changes."""
+def describe_drift(plan: Plan, spec_edits: SpecEdits) -> list[str]:
+    """Explain why an apply has pending changes although the spec has no edits; return nothing for any other plan."""
+    is_deliberate = plan.purpose != "bring-up" or spec_edits.changes or spec_edits.has_unfinished_run
+    if plan.empty or spec_edits.since is None or is_deliberate:
+        return []
     first_step, *other_steps = plan.changes
     problem = "could not be verified" if first_step in plan.unreachable_steps else "needs to run"
     suffix = f" (and {len(other_steps)} more)" if other_steps else ""
-    return f"An earlier run completed, but “{first_step.title}” {problem}{suffix}."
+    return [f"An earlier run completed, but “{first_step.title}” {problem}{suffix}."]
 
 
 def render_log(plan: Plan, records: Sequence[Record], step: str = "") -> str:
@@ -132,7 +149,7 @@ def _format_log_line(plan: Plan, record: Record, with_title: bool) -> str:
     step = next((step for step in plan if step.id == record.step), None)
     if step is None:
         return f"{'·':9}  {record.text or record.kind.value}"
-    state = format_step_status(step, STEP_STATE_BY_RECORD.get(record.kind, ""))
+    state = format_step_status(step, STATE_BY_KIND.get(record.kind, ""))
     redundant = record.kind is RecordKind.ADOPTED and record.attempt == 0  # its text only restates the label
     text = prefix_title(step.title, "" if redundant else record.text)
     if not with_title:

@@ -13,7 +13,7 @@ from meshlab.provision.drain_preview import preview_drains
 from meshlab.provision.export.files import render_step_content
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import apply_effects, get_disrupted_components
-from meshlab.provision.plan.changes import list_lost
+from meshlab.provision.guard.plan_evaluation import find_uncreated_components
 from meshlab.provision.plan.preview import (
     describe_effects,
     format_diff,
@@ -22,7 +22,7 @@ from meshlab.provision.plan.preview import (
     format_step_duration,
 )
 from meshlab.provision.run.stops import is_irreversible
-from meshlab.provision.systems.effects import resolve_effects
+from meshlab.provision.systems.effects import resolve_components, resolve_effects
 from meshlab.provision.systems.operations import OPERATIONS
 from meshlab.provision.systems.permissions import format_permissions
 from meshlab.simulate.run.steady_state import compute_steady_state
@@ -44,16 +44,15 @@ def _resolve_effects(step: Step, topology: Topology) -> Step:
 class StepImpacts:
     """The predicted effect of each step on the services, given the components that are down at that point.
 
-    A bring-up begins with everything down that it will bring up; any other plan begins with everything up.
+    A plan begins with everything up, except what it has yet to create.
     """
 
     def __init__(self, plan: Plan, topology: Topology) -> None:
         self._topology = topology
         self.drains = preview_drains(plan, topology)
         self._down_before: dict[str, frozenset[str]] = {}
-        down: set[str] = set()
-        if plan.purpose == "bring-up":
-            down = {effect.component for step in plan for effect in resolve_effects(step, topology)}
+        uncreated = find_uncreated_components(plan)
+        down = {name for component in uncreated for name in resolve_components(component, topology)}
         self._verdicts = {verdict.step: verdict for verdict in Guard(topology).verdicts(plan)}
         for step in plan:
             self._down_before[step.id] = frozenset(down)
@@ -113,7 +112,6 @@ def render_step_preview(plan: Plan, step: Step, impacts: StepImpacts, topology: 
         ("Purpose", [step.why]),
         ("Action", [action + (f" ({reason})" if reason else "")]),
         ("Changes", format_diff(plan, step)),
-        ("Erases", [] if is_irreversible(plan, step) or step not in plan.changes else list_lost(plan, step)),
         ("Settings", describe_settings(plan, step)),
         ("Cost", [format_step_cost(step, plan)]),
         ("Duration", [format_step_duration(step)]),

@@ -79,7 +79,6 @@ class WipeEtcdData(MachineOperation):
     """Wipe EPHEMERAL and etcd's data, and reboot. The node's config, identity and user volumes are preserved."""
 
     name = "talos.empty-etcd"
-    traits = Trait.IRREVERSIBLE
     destroys = Destroys.EPHEMERAL
 
     def declare(self) -> Declaration:

@@ -15,7 +15,6 @@ from meshlab.base.units import humanize_duration
 from meshlab.live.talos.system_volumes import RUNTIME_MOUNTS, list_runtime_partitions
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
-from meshlab.provision.plan.traits import Trait
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
@@ -118,7 +117,6 @@ class WipeEphemeral(MachineOperation):
     """
 
     name = "talos.empty"
-    traits = Trait.IRREVERSIBLE
     destroys = Destroys.EPHEMERAL
 
     machine: str = ""
