@@ -91,13 +91,15 @@ def test_an_unknown_load_is_not_n_plus_one_and_frees_no_replica():
     assert search.frontier().loc[search.recommended, "n_plus_one"] is pd.NA
 
 
-@pytest.mark.nightly
-def test_a_cheaper_offer_leaves_a_copy_of_the_data():
-    cluster = build_hosted_cluster().add_site("other", like="dc-1", network="10.43.0.0/24", candidate=True)
-    cluster = cluster.update("ethereum", requests_per_second=600, max_requests_per_second=2000)
-    cluster = with_offers(cluster, LARGE | {"monthly_cost": 300})
-    search = cluster.explore(horizon=HORIZON)
-    assert search.design(search.recommended).check(against=cluster).to_frame().loc["plan", "passed"]
+@pytest.mark.parametrize(("monthly_usd", "kept"), [(550, 0), pytest.param(830, 1, marks=pytest.mark.nightly)])
+def test_every_server_is_replaced_only_for_a_large_saving(monthly_usd, kept):
+    cluster = build_hosted_cluster().update("ethereum", requests_per_second=600, max_requests_per_second=2000)
+    cluster = cluster.update("worker-2", monthly_cost=900).update("worker-5", monthly_cost=900)
+    good = LARGE | {"name": "good", "monthly_cost": monthly_usd, "setup_cost": 250}
+    lower_rent = LARGE | {"name": "lower-rent", "monthly_cost": monthly_usd - 10, "setup_cost": 12_000}
+    search = with_offers(cluster, good, lower_rent).explore()
+    assert [worker.offer for worker in search.design(search.recommended).workers].count("good") == 2 - kept
+    assert not any(search.path(search.recommended)["problems"])
 
 
 def test_the_headline_names_a_fork_that_stops_the_current_design():

@@ -11,6 +11,7 @@ from meshlab.api.analysis.check import ChangeChecker
 from meshlab.api.result import build_frame
 from meshlab.base.messages.sanitize import format_count, join_names
 from meshlab.base.units import humanize_bandwidth
+from meshlab.capacity.cost.lead_times import count_sync_days
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
 from meshlab.capacity.explore.chain_servers import list_errors
@@ -18,6 +19,7 @@ from meshlab.capacity.explore.designs import CURRENT_DESIGN_NAME
 from meshlab.capacity.explore.moving.move import Move, Stage, plan_move
 from meshlab.capacity.report.chapters.move import Decision, StageText
 from meshlab.model import InputError, Machine, Topology
+from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.resolved_design import resolve
 from meshlab.model.tables.chain_clients import list_clients
 from meshlab.provision.plan.changes import Change
@@ -35,6 +37,7 @@ _COLUMNS = {
     "usd_once": float,
     "problems": str,
 }
+_LONG_SYNC_DAYS = 14
 _REPLICA_FIELDS = ("machines", "replicas", "replica-names")
 
 
@@ -112,7 +115,7 @@ def _describe_stage(stage: Stage, chosen: Topology, horizon_s: float) -> StageTe
     returns = [f"return {join_names(removed)}"] if removed else []
     edits = [edit for edit in compare_specs(before, after) if not _is_implied(edit, before, after)]
     return StageText(
-        actions=(*fixes, *orders, *_iter_replica_changes(before, after), *returns),
+        actions=(*fixes, *orders, *_iter_replica_changes(before, after), *_iter_long_syncs(stage), *returns),
         edits=tuple(_describe_edits(edits)),
         problems=tuple(ChangeChecker(before, stage.day, horizon_s).list_problems(after)),
     )
@@ -142,6 +145,20 @@ def _iter_replica_changes(before: Topology, after: Topology) -> Iterator[str]:
     for (role, machine), clients in new.items():
         if (role, clients) not in usual:
             yield f"use {join_names(clients)} on {machine}"
+
+
+def _iter_long_syncs(stage: Stage) -> Iterator[str]:
+    """Yield why a stage waits for weeks."""
+    before, after = stage.transition.before, stage.transition.after
+    if stage.transition.sync_days < _LONG_SYNC_DAYS:
+        return
+    old = _list_replicas(before)
+    chains = (workload for workload in after.workloads if workload.is_blockchain)
+    recoveries = [
+        estimate_recovery(after, w, m) for w in chains for m in w.machines if (w.role, m) not in old
+    ]
+    if slowest := max(recoveries, key=lambda recovery: count_sync_days(recovery.unattended), default=None):
+        yield f"the sync takes {slowest.describe_first_sync()}"
 
 
 def _list_replicas(design: Topology) -> dict[tuple[str, str], tuple[str, ...]]:

@@ -31,7 +31,7 @@ from meshlab.capacity.explore.scoring.choice import (
     claims_gain,
     describe_rule,
 )
-from meshlab.capacity.explore.scoring.scores import ScoredDesign, is_slower
+from meshlab.capacity.explore.scoring.scores import ChainScore, ScoredDesign, is_slower
 from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
 from meshlab.model.assumptions.scope import PARTIAL_RESULT
 from meshlab.model.chains.load import describe_unknown_loads
@@ -80,6 +80,10 @@ class SearchWording:
                 f"etcd loses quorum if {sites} fails" if sites else "etcd survives the loss of any site"
             )
         weak = [chain for chain, score in design.chains.items() if score.n_plus_one is Status.FAILS]
+        if mended := [
+            c for c, score in design.chains.items() if _gains_n_plus_one(score, search.today.chains[c])
+        ]:
+            sentences.append(f"It gives {format_name_list(mended)} N+1 capacity")
         if weak and search.recommended:
             sentences.append(f"It lacks N+1 capacity for {format_name_list(weak)}")
         if resolve(search.today.topology).coverage.missing:
@@ -175,7 +179,7 @@ class SearchWording:
             yield f"{text}."
             return
         if not is_unsettled:
-            text = f"It fails clearly fewer requests than today in only {certainty.gains:.0%} {draws}"
+            text += f", but fails clearly fewer requests than today in only {certainty.gains:.0%}"
         if certainty.measurement:
             yield WarningNote(
                 f"{text}: {certainty.wins_if_low:.0%} if {certainty.measurement} is low, "
@@ -363,6 +367,10 @@ class SearchWording:
         )
         yield "N+1 here covers the chains' requests. `compare` and `size_workers` also check CPU, memory and storage."
         yield "The figures are for today's demand. A design's `size_workers()` dates the orders for its growth."
+
+
+def _gains_n_plus_one(score: ChainScore, today: ChainScore) -> bool:
+    return score.n_plus_one is Status.HOLDS and today.n_plus_one is Status.FAILS
 
 
 def _describe_p99(latency: Latency) -> str:

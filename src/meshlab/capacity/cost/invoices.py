@@ -90,7 +90,8 @@ def _check_item(
     elif name:
         advice = f"correct {_name_inputs(parts[0][0], sampler)}"
     else:
-        advice = f"state its parts as items, such as {max(parts, key=lambda part: part[0].monthly.mean())[0].item!r}"
+        largest, _ = max(parts, key=lambda part: part[0].monthly.mean())
+        advice = f"correct the parts that differ; each can be an item of its own, such as {largest.item!r}"
     return InvoicedItem(item, usd, predicted, name, advice)
 
 

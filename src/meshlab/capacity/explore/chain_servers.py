@@ -14,7 +14,13 @@ from functools import cached_property
 
 from meshlab.base.messages.sanitize import join_names
 from meshlab.capacity.cost.hardware import carry_cost, is_bare_metal
-from meshlab.capacity.cost.offers import build_machine, is_hosted_site, list_offers, list_stated_offers
+from meshlab.capacity.cost.offers import (
+    build_machine,
+    find_machine_offer,
+    is_hosted_site,
+    list_offers,
+    list_stated_offers,
+)
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore import workers
 from meshlab.capacity.explore.chain_placement import is_idle
@@ -160,21 +166,28 @@ class ServerCatalogue:
         return math.inf if change.monthly is None else round(change.monthly)
 
     def _list_at(self, site: Site, workload: Workload, lifetimes: Sequence[int]) -> list[NewReplica]:
-        """Return the cheapest new server of each kind at a site, for the first of the `lifetimes` that has any."""
+        """Return the cheapest new servers of each kind at a site, for the first of the `lifetimes` that has any.
+
+        One with a higher monthly price is listed too, if it costs less once.
+        """
         replicas = [NewReplica(workload.name, m, is_bought=True) for m in self._iter_machines(site, workload)]
         if not list_stated_offers(self._design, site.name):  # Offers come in the order of their prices.
             replicas.sort(
                 key=lambda replica: (self._price(replica), replica.machine.cores, replica.machine.memory)
             )
         for days in lifetimes:
-            cheapest: dict[object, NewReplica] = {}
+            cheapest = []
+            lowest_once: dict[object, float] = {}
             for replica in replicas:
                 machine = replica.machine
                 kind = (machine.place, machine.host, machine.reliability, machine.network_rate)
-                if kind not in cheapest and not self._find_obstacle(replica, days):
-                    cheapest[kind] = replica
+                offer = find_machine_offer(self._design, machine)
+                usd_once = offer.setup_cost + (offer.purchase_cost or 0.0) if offer else 0.0
+                if usd_once < lowest_once.get(kind, math.inf) and not self._find_obstacle(replica, days):
+                    cheapest.append(replica)
+                    lowest_once[kind] = usd_once
             if cheapest:
-                return list(cheapest.values())
+                return cheapest
         return []
 
     def _iter_machines(self, site: Site, workload: Workload) -> Iterator[Machine]:

@@ -61,7 +61,7 @@ class RequestEvidence:
         chosen = next((one for one in clipped if one.failed_s is None or 2 * one.failed_s >= worst_s), None)
         proxied = self.server_errors[service].clip(period) if service in self.server_errors else None
         if chosen and chosen.failed_s and proxied and proxied.failed_s is not None:
-            return replace(chosen, lacks_server_errors=2 * proxied.failed_s < chosen.failed_s)
+            return replace(chosen, has_server_errors=2 * proxied.failed_s >= chosen.failed_s)
         return chosen
 
     def iter_notes(self, period: Period | None) -> Iterator[str]:

@@ -59,8 +59,8 @@ class MeasuredRequests:
         Whether the numbers rest on the spec's peak rate.
     usual_share
         The share that also fails before and after the incident; 0 if it is negligible or unknown.
-    lacks_server_errors
-        Whether a proxy's counters show that most of the failures had no 5xx status.
+    has_server_errors
+        Whether a proxy's counters show that most of the failures had a 5xx status.
     period
         What it was clipped to, which its `edges` may not reach.
     """
@@ -75,7 +75,7 @@ class MeasuredRequests:
     series: Sequence[SampledSeries]
     is_estimated: bool = False
     usual_share: float = 0.0
-    lacks_server_errors: bool = False
+    has_server_errors: bool = False
     period: Period = (-math.inf, math.inf)
 
     @cached_property

@@ -45,6 +45,8 @@ _OVERLOADED = 0.01
 """A layout that fails a larger share of its requests is of little interest, so its steps are tried last."""
 _HOPELESS = 0.5
 """If every layout fails a larger share, the demand is beyond the search, and probably a mistake."""
+_DATA_RISK = 0.05
+"""A move that gives up a chain's data is safe only in stages. Unasked, it must save this further share of the bill."""
 _MAX_BETTER_SITES = 4
 """A server is not tried further if so many other sites have a better one."""
 
@@ -198,9 +200,9 @@ class LocalSearch:
         usd = estimate_bill(design, self._sampler) - site_usd
         today = self._trials.get(self._options.today.kind)
         shortfall = self._scorer.find_shortfall(self._chain, score, today.score if today else score)
-        if not (self._scorer.has_limits or self._options.keeps_data(layout)):
-            shortfall = Shortfall.WORSE
         moving_usd = estimate_moving_usd(self._today, design, day, self._scorer.last_day, self._sampler)
+        if today and not (self._scorer.has_limits or self._options.keeps_data(layout)):
+            moving_usd += _DATA_RISK * today.usd
         return Trial(layout, usd, moving_usd, score, self._options.count_changes(layout), shortfall)
 
     def _build(self, layout: Layout) -> Topology:

@@ -17,6 +17,7 @@ from meshlab.capacity.evaluated_design import EvaluatedDesign
 from meshlab.capacity.examples import list_example_notes
 from meshlab.capacity.explore.measures import is_worse
 from meshlab.capacity.explore.moving.move import Move
+from meshlab.capacity.explore.scoring.scores import is_slower
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import build_row
@@ -46,7 +47,7 @@ class Decision:
 
 
 def build_headline(decision: Decision, sources: Sources) -> tuple[Line, ...]:
-    """Return what speaks against the move, if anything does, and then its price and its gain."""
+    """Return what speaks against the move, if anything does, and then its reason, its price and its gain."""
     chosen = decision.chosen
     spec, day = chosen.resolved.spec, chosen.resolved.day
     flaws = (
@@ -56,7 +57,13 @@ def build_headline(decision: Decision, sources: Sources) -> tuple[Line, ...]:
         _describe_excess(decision),
     )
     examples = ". ".join(list_example_notes(chosen.topology))
-    texts = (*flaws, _describe_price(decision), _describe_gain(decision), examples)
+    texts = (
+        *flaws,
+        _describe_urgency(decision),
+        _describe_price(decision),
+        _describe_gain(decision),
+        examples,
+    )
     basis = _get_basis(decision, sources)
     return tuple(numbered(formatting.to_sentence(text), basis) for text in texts if text)
 
@@ -102,6 +109,12 @@ def _describe_excess(decision: Decision) -> str:
     )
 
 
+def _describe_urgency(decision: Decision) -> str:
+    """Return the limit that today's design has already reached, if it has."""
+    limit = decision.today.headroom.first_limit
+    return limit.answer if limit.status == "lost" else ""
+
+
 def _describe_price(decision: Decision) -> str:
     today, chosen, move = decision.today, decision.chosen, decision.move
     text = f'The move to "{chosen.label}" costs {move.usd_once:,.0f} USD once'
@@ -116,7 +129,7 @@ def _describe_price(decision: Decision) -> str:
     if math.isnan(months):
         return f"{text}. The payback is unknown, because the designs lack different prices"
     if math.isinf(months):
-        return f"{text}. It saves no money"
+        return text if extra > 0 else f"{text}. It saves no payments"
     if not months:
         return f"{text}. It saves from the first month"
     return f"{text}. It pays back {formatting.counted(math.ceil(months), 'month')} after the last stage"
@@ -140,7 +153,25 @@ def _describe_gain(decision: Decision) -> str:
         text = f"About as many requests fail as today, {format_failed_share(new)}"
     if worse := [change.name for change in list_request_changes(today, chosen) if change.is_worse]:
         text += f". More requests to {formatting.join_names(worse)} fail"
-    return text
+    return ". ".join((text, *_iter_latency_changes(today, chosen)))
+
+
+def _iter_latency_changes(today: EvaluatedDesign, chosen: EvaluatedDesign) -> Iterator[str]:
+    """Yield a sentence for each group of users whose slowest chain becomes noticeably faster or slower."""
+    before, after = _find_slowest_p99s(today), _find_slowest_p99s(chosen)
+    for group, new_s in after.items():
+        old_s = before.get(group, new_s)
+        if math.isfinite(old_s + new_s) and (is_slower(old_s, new_s) or is_slower(new_s, old_s)):
+            verb = "falls" if new_s < old_s else "rises"
+            yield f"The p99 for {group} {verb} from {_format_p99(old_s)} to {_format_p99(new_s)} ms"
+
+
+def _find_slowest_p99s(design: EvaluatedDesign) -> dict[str, float]:
+    slowest: dict[str, float] = {}
+    for year in design.requests.values():
+        for group, p99_s in year.p99_by_group.items():
+            slowest[group] = max(p99_s, slowest.get(group, 0.0))
+    return slowest
 
 
 def _build_stage_table(decision: Decision, basis: Basis) -> Table:
@@ -150,7 +181,7 @@ def _build_stage_table(decision: Decision, basis: Basis) -> Table:
         end = start + timedelta(stage.duration_days)
         what = list(text.actions)
         if text.edits:
-            what.append(f"make {formatting.counted(len(text.edits), 'edit')} to the spec")
+            what.append(f"change {formatting.counted(len(text.edits), 'setting')}, as listed below")
         bill = "unknown" if decision.chosen.usd_per_month is None else f"{stage.usd_per_month:,.0f}"
         cells = (f"{number}. {formatting.capitalise('; '.join(what))}", str(start), str(end))
         rows.append(build_row((*cells, f"{stage.usd_once:,.0f}", bill), basis))
@@ -203,7 +234,8 @@ def _format_p99(seconds: float | None) -> str:
 
 def _iter_notes(decision: Decision) -> Iterator[str]:
     chosen, move = decision.chosen, decision.move
-    yield f"Without the move: {decision.today.headroom.first_limit.answer}"
+    if not _describe_urgency(decision):
+        yield f"Without the move: {decision.today.headroom.first_limit.answer}"
     yield f"After the move: {chosen.headroom.first_limit.answer}"
     if estimate_purchase(move.today, move.chosen, move.sampler) > sum_setup_fees(move.today, move.chosen):
         yield "The one-off cost buys hardware. The bills also depreciate it, so do not add the two"

@@ -372,7 +372,7 @@ def simulate_setup(
         shared=setup.shared,
         has_cause=has_stated_cause(summary),
         without_server_errors=[
-            one.service for one in impact.services if one.requests and one.requests.lacks_server_errors
+            one.service for one in impact.services if one.requests and not one.requests.has_server_errors
         ],
     )
     assumptions = {} if has_spec(incident) else collect_assumptions(topology)
