@@ -364,7 +364,7 @@ def _find_unexported_end(failed: np.ndarray, total: np.ndarray) -> np.ndarray:
     exported = np.flatnonzero(np.isfinite(failed))
     if not len(exported) or not failed[exported[-1]] >= DEGRADED_SHARE * total[exported[-1]] > 0:
         return np.zeros(len(failed), bool)
-    return np.arange(len(failed)) > exported[-1]
+    return np.asarray(np.arange(len(failed)) > exported[-1])
 
 
 def _join_edges(parts: Sequence[Amounts]) -> np.ndarray:

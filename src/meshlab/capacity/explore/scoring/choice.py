@@ -112,9 +112,7 @@ def describe_rule(design: ScoredDesign, today: ScoredDesign, scorer: Scorer) -> 
     if misses_requirement:
         return "it comes closest to N+1 capacity for every chain without making one worse"
     spare = "has N+1 capacity" if design.n_plus_one is Status.HOLDS else "may have N+1 capacity"
-    return (
-        f"it is the cheapest, with the price of moving, that {spare} and makes no {judged} worse for any users"
-    )
+    return f"it is the cheapest, with the price of moving, that {spare} and makes no {judged} worse for any users"
 
 
 def choose(designs: Sequence[Figures], budget: float, has_promise: bool) -> int | None:
