@@ -547,15 +547,17 @@ def check_purchases(spec: Spec) -> Iterator[SpecViolation]:
     """A cloud sells no servers."""
     clouds = [site for site in spec.sites if site.place in ("aws-region", "cloud")]
     places = {place.name for site in clouds for place in (site, *site.zones)}
-    entries = [
-        ("machines", i, machine, {machine.site, machine.zone}) for i, machine in enumerate(spec.machines)
-    ]
-    offers = [("offers", i, offer, set(offer.sites)) for i, offer in _iter_offers(spec)]
-    for section, i, entry, names in (*entries, *offers):
-        if entry.purchase_cost is not None and places & names:
-            message = f"{entry.name} has a `purchase-cost`, but a server in a cloud cannot be bought"
-            hint = "remove it, and count any prepayment in `monthly-cost`"
-            yield SpecViolation((section, i, "purchase-cost"), message, hint)
+    bought: list[tuple[str, int, str]] = []
+    for i, machine in enumerate(spec.machines):
+        if machine.purchase_cost is not None and places & {machine.site, machine.zone}:
+            bought.append(("machines", i, machine.name))
+    for i, offer in _iter_offers(spec):
+        if offer.purchase_cost is not None and places & set(offer.sites):
+            bought.append(("offers", i, offer.name))
+    for section, i, name in bought:
+        message = f"{name} has a `purchase-cost`, but a server in a cloud cannot be bought"
+        hint = "remove it, and count any prepayment in `monthly-cost`"
+        yield SpecViolation((section, i, "purchase-cost"), message, hint)
 
 
 RULES: tuple[Callable[[Spec], Iterator[SpecViolation]], ...] = (
