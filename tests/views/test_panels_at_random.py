@@ -204,7 +204,7 @@ def test_the_drills_panel_says_what_the_emulator_has(
                 emulator.advance(rng.choice([1.0, 20.0, None]))
             elif action == "heal elsewhere":
                 emulator.faults.clear()
-            until(lambda: panel.watching == emulator.is_recording, "the recorder")
+            until(lambda: any(other.watching for other in panels) == emulator.is_recording, "the recorder")
             until(lambda: all(map(shows_emulator, panels)), "both panels to show the emulator")
             allowed = 1 if "click" in action or action == "advance" else 0
             assert emulator.injections + emulator.recordings - before <= allowed

@@ -324,3 +324,8 @@ def test_a_replacement_that_has_booted_pauses_and_states_the_resync(deployed: De
     replacement = ClusterPlan(replace(plan, actions=plan.actions | pending), BASE.topology, deployed.target)
     assert "Irreversible: omni/cluster." in replacement.notes
     assert any(re.search(r"tron-1 .* resync takes \d+ d.* to \d+ d", note) for note in replacement.notes)
+
+
+def test_a_removed_replica_is_said_to_wait_for_another(deployed: DeployedCluster) -> None:
+    plan = CASES["removed replica"].make_plan(deployed)
+    assert "Stops tron-1, only once another replica has synced and serves." in format_summary(plan)

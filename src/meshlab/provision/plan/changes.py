@@ -33,6 +33,7 @@ _FIELD_PATTERNS = (
 _OTHER_FIELD_RANK = len(_FIELD_PATTERNS)
 LABEL_RANK = _OTHER_FIELD_RANK + 1
 LAST_COPY_PREFIX = "the last copy of the data of "
+AFTER_SUCCESSOR = "only once another replica has synced and serves"
 RESTARTING_EFFECTS = (SettingEffect.RESTARTS, SettingEffect.RESTARTS_KUBELET, SettingEffect.UNKNOWN)
 
 
@@ -84,8 +85,12 @@ def iter_interruptions(plan: Plan, step: Step) -> Iterator[Change]:
         yield Change("the control-plane components and kubelets", "restart")
     elif declared.node_action == "drain" and step.intent != "remove":
         yield Change(declared.machine, "stop", "pods")
+    elif step.operation == "chains.scale" and _runs_afterwards(plan, declared.replica):
+        yield Change(declared.replica, "restart")
     elif step.operation == "chains.scale":
-        yield Change(declared.replica, "restart" if _runs_afterwards(plan, declared.replica) else "stop")
+        guard = declared.replica_guard
+        is_relieved = 0 < guard.needed <= len(guard.spares)
+        yield Change(declared.replica, "stop", after=AFTER_SUCCESSOR if is_relieved else "")
     elif declared.replica and any(edit.path.startswith("spec.template") for edit in edits):
         yield Change(declared.replica, "restart")  # Only a replica that serves is declared.
     else:

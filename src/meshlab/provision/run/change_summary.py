@@ -128,9 +128,10 @@ def format_effects(changes: Sequence[Change], *, show_all: bool = False) -> list
     # A warning that the last copy of some data is lost repeats a listed volume, so it gets its own sentence.
     last_copies = [change for change in changes if change.component.startswith(LAST_COPY_PREFIX)]
     for action, verb in _EFFECT_VERBS.items():
-        selected = (change for change in changes if change.action == action and change not in last_copies)
-        if names := list(dict.fromkeys(map(_name_affected, selected))):
-            lines.append(f"{verb} {_join(names, show_all)}.")
+        selected = [change for change in changes if change.action == action and change not in last_copies]
+        for condition in dict.fromkeys(change.after for change in selected):
+            names = dict.fromkeys(_name_affected(change) for change in selected if change.after == condition)
+            lines.append(f"{verb} {_join(list(names), show_all)}{f', {condition}' if condition else ''}.")
     return [*lines, *(f"This erases {change.component}." for change in last_copies)]
 
 

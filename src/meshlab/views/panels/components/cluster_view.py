@@ -90,7 +90,9 @@ class ClusterView:
 
     def _draw(self) -> None:
         states = self.states
-        phrases = [f"{self._reading.label}.", *self._describe_selection()]
+        is_behind = bool(self._reading.states) and self._reading.step_states != self._step_states
+        label = f"{self._reading.label}{', before the latest steps' if is_behind else ''}."
+        phrases = [label, *self._describe_selection()]
         if (states, phrases) != self._drawn:
             self._drawn = states, phrases
             self.diagram.show(states, self.describe(), verdict=[(phrase, None) for phrase in phrases])
