@@ -223,7 +223,7 @@ def test_incident_output_is_short_and_leads_with_cause(
     assert result.returncode == 0, result.stderr
     assert result.stderr == ""
     text = " ".join(result.stdout.split())
-    assert text.startswith("vault was unavailable for 8 seconds") and "Ongoing: master-1 is down" in text
+    assert text.startswith("vault and etcd were unavailable for up to 8 seconds. Ongoing: master-1 is down")
     assert "restore power or connectivity to master-1" in text
     assert len(result.stdout.splitlines()) <= 25
     assert "the probes show it" in " ".join(meshlab("incident", str(raw_recording), "--all").stdout.split())

@@ -171,7 +171,7 @@ def evaluate_mesh(
     tunnels_by_sites: dict[frozenset[str], list[bool]] = {}
     for name, peers in sorted(peer_states.items()):
         for peer, state in peers.items():
-            if peer in unresponsive or peer not in topology:
+            if peer == name or peer in unresponsive or peer not in topology:
                 continue
             if state == "down":
                 down_tunnels.append((name, peer))

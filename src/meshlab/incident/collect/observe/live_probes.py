@@ -168,7 +168,8 @@ class EtcdProbe:
 def probe_peers(connection: TalosProbeConnection) -> Mapping[str, Any]:
     """Return the state of a machine's KubeSpan peers."""
     resources = connection.call(lambda client: client.list("KubeSpanPeerStatuses"))
-    specs = (resource.data for resource in resources)
+    # A replaced machine stays a peer for a while, under the name of its successor. The tunnel that is up counts.
+    specs = sorted((resource.data for resource in resources), key=lambda spec: spec.get("state") == "up")
     return {"peers": {str(spec.get("label")): str(spec.get("state", "unknown")) for spec in specs}}
 
 
