@@ -44,7 +44,10 @@ def has_failed_requests(impact: IncidentImpact, comparison: Comparison | None) -
 def plot_failed_requests(
     impact: IncidentImpact, comparison: Comparison | None, ax: Axes | None = None, zone: tzinfo = UTC
 ) -> Figure:
-    """Draw the observed failures as areas and the predicted ones as dashed lines, in percent if a rate is unknown."""
+    """Draw the observed failures as areas and the predicted ones as dashed lines, in percent if a rate is unknown.
+
+    Several services have lines in place of areas, whose colours would mix.
+    """
     from matplotlib.figure import Figure
     from matplotlib.ticker import StrMethodFormatter
 
@@ -64,6 +67,11 @@ def plot_failed_requests(
         label = f"{curve.service}, {_LABELS[curve.kind]}"
         if curve.kind == "predicted":
             ax.stairs(values, edges, baseline=None, color=colour, linestyle="--", linewidth=1.6, label=label)
+        elif len(colours) > 1:
+            dashes = "-" if curve.kind == "failed" else ":"
+            ax.stairs(
+                values, edges, baseline=None, color=colour, linestyle=dashes, linewidth=1.2, label=label
+            )
         else:
             alpha = 0.4 if curve.kind == "failed" else 0.15
             ax.stairs(values, edges, fill=True, color=colour, alpha=alpha, linewidth=0, label=label)
