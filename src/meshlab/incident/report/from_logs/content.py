@@ -210,10 +210,12 @@ def _templates(summary: Summary, errors: Iterable[UnclassifiedError], shown: Ite
             quoted.add(place)
             text = _REASONS.get(error.reason, f"{error.reason}: ") + format_count(error.count, "line")
             text += f" from {error.component}" if error.component else ""
-            text += f", first at {times(error.at)}" if error.at else ""
+            # One line of JSON can hold many records, each with its own time.
+            is_shared_line = error.raw != error.text and f"; {error.text}; " in f"; {error.raw}; "
+            text += f", {'at' if is_shared_line else 'first at'} {times(error.at)}" if error.at else ""
             # A row of a table says nothing without its header.
             is_table_row = place.rpartition(":")[0] in tables
-            line = error.text if is_table_row else error.raw or error.text
+            line = error.text if is_table_row or is_shared_line else error.raw or error.text
             entries.append(Entry(text, quotes=(Quote(place, excerpt(format_log_line(line))),)))
     return entries
 
