@@ -48,6 +48,7 @@ def height(minute):
 
 
 HEIGHTS = {f'chain_head_block{{pod="ethereum-{n}-0"}}': height for n in (0, 1)}
+STALLED = dict.fromkeys(HEIGHTS, lambda minute: height(30 if 30 < minute < 110 else minute))
 COUNTERS = {
     f'{HAPROXY}{{proxy="ethereum",code="2xx"}}': count(successes),
     f'{HAPROXY}{{proxy="ethereum",code="5xx"}}': count(errors),
@@ -381,10 +382,49 @@ def test_failures_within_a_gap_are_counted(load):
 
 
 def test_answers_of_stalled_replicas_are_stale(load):
-    stalled = dict.fromkeys(HEIGHTS, lambda minute: height(30 if 30 < minute < 110 else minute))
-    impact = assess(load(stalled | counters(lambda _: 0)))
+    impact = assess(load(STALLED | counters(lambda _: 0)))
     assert (impact.verdict, impact.failed_requests, impact.disagreements) == ("down", 0, ())
     assert (impact.stale_s, impact.stale_requests) == pytest.approx((4800, 480_000), rel=0.02)
+
+
+@pytest.mark.parametrize("failed", [0, 50])
+def test_saving_names_stale_answers_apart(load, cluster, failed):
+    incident = load(STALLED | counters(lambda minute: failed * (30 < minute < 110)))
+    faults = [{"at": "09:30", "fail": f"ethereum-{n}-0", "until": "10:48"} for n in (0, 1)]
+    changes = incident.with_faults(faults).counterfactuals({"third": add_replica(cluster)})
+    saved = changes.to_frame().loc[("third", "ethereum"), "failed_requests_saved"]
+    assert 0.9 * 79 * 60 * failed <= saved <= measure(incident)["failed_requests"]
+    assert "stale answers" in changes.title and changes.recommended == ["third"]
+
+
+def test_stale_answers_during_a_halt_count_on_neither_side(load):
+    halt = {"at": "09:30", "halt": "ethereum", "until": "10:50"}
+    row = load(STALLED | COUNTERS).with_faults([halt, ERRORS]).replay().to_frame().loc["ethereum"]
+    assert row["matches"] and row["observed_failed_requests"] == pytest.approx(FAILED)
+
+
+def test_event_is_quoted_without_the_others_on_its_line(cluster, tmp_path):
+    events = [
+        {
+            "kind": "Event",
+            "metadata": {"name": f"tron-{n}-0.1", "namespace": "tron"},
+            "involvedObject": {"kind": "Pod", "name": f"tron-{n}-0", "namespace": "tron"},
+            "type": "Warning",
+            "reason": "Preempted",
+            "message": f"Preempted by pod 5c1e{n}",
+            "lastTimestamp": f"2026-12-14T09:{n}5:00Z",
+        }
+        for n in (0, 1)
+    ]
+    (tmp_path / "events.json").write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": events}))
+    meshlab.load_incident(tmp_path / "events.json", cluster).report(tmp_path / "night.md")
+    messages = (tmp_path / "night-appendix.md").read_text().partition(" messages\n")[2].partition("\n## ")[0]
+    assert messages.count("Preempted by") == 1 and "first at" not in messages
+
+
+def test_areas_of_several_services_do_not_cover_each_other(load):
+    both = COUNTERS | {name.replace("ethereum", "tron"): get for name, get in COUNTERS.items()}
+    assert not any(one.get_fill() for one in load(both).with_faults([ERRORS]).replay().plot().axes[0].patches)
 
 
 @pytest.mark.parametrize(

@@ -91,6 +91,8 @@ class Counterfactuals(Table):
         requests_column = "failed_requests_saved"
         if frame[requests_column].isna().all() and frame["traffic_saved_s"].any():
             requests_column = "traffic_saved_s"
+        # The smallest saving can take a chain below the share of failed requests at which it is down.
+        frame["saved_p50_s"] = frame["saved_p50_s"].where(frame["traffic_saved_s"].isna())
         shown = ["effect", requests_column, "saved_p50_s", "extra_usd_per_month"]
         frame = frame[[name for name in shown if name in frame and frame[name].notna().any()]]
         return frame.rename(columns={"saved_p50_s": "saved_s", "extra_usd_per_month": "extra USD/month"})

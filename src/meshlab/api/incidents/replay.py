@@ -68,7 +68,8 @@ class IncidentReplay(Result):
 
         The downtime is ``observed_s``, ``predicted_p05_s``, ``predicted_p50_s`` and ``predicted_p95_s``. The requests
         are ``observed_failed_requests`` and ``failed_requests_p50``, which is at the measured traffic if there is
-        any. What the evidence does not show is missing.
+        any. Both include lost requests, and stale answers outside a ``halt``.
+        What the evidence does not show is missing.
         """
         impacts = {impact.service: impact for impact in self._comparison.impact.services}
         requests = self._comparison.requests
@@ -89,6 +90,8 @@ class IncidentReplay(Result):
         frame = self.to_frame().drop(columns=["predicted_p05_s", "predicted_p95_s"])
         frame = sort_chains_first(frame, self._topology).rename(columns={"predicted_p50_s": "replayed_s"})
         names = {"observed_failed_requests": "failed requests", "failed_requests_p50": "failed in the replay"}
+        if any(impact.stale_requests for impact in self._comparison.impact.services):
+            names["observed_failed_requests"] = "failed or stale"
         return frame.drop(columns=[name for name in names if not frame[name].any()]).rename(columns=names)
 
     def _fold_rows(self, frame: pd.DataFrame) -> Sequence[str]:
@@ -152,5 +155,5 @@ class IncidentReplay(Result):
                 start = f"{datetime.fromtimestamp(zero, UTC):%Y-%m-%d %H:%M:%S} UTC"
                 hint = f"it covers {humanize_duration(observed.horizon)} from {start}"
                 raise InputError.single("at", "is outside the replay", hint)
-        figure = plot_replay_diagrams(self._topology, observed, self._comparison.predicted, time)
+        figure = plot_replay_diagrams(self._topology, self._comparison, time)
         return finish_plot(figure, None, self.title)

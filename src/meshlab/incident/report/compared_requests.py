@@ -8,7 +8,8 @@ neither side.
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 import numpy as np
@@ -16,7 +17,7 @@ import numpy as np
 from meshlab.base.units import humanize_duration
 from meshlab.incident.impact.requests import MeasuredRequests
 from meshlab.incident.impact.service import Impact, format_requests
-from meshlab.incident.impact.spans import Source
+from meshlab.incident.impact.spans import Period, Source
 from meshlab.incident.report.runs import count_unserved
 from meshlab.model.states import DEGRADED_SHARE
 from meshlab.simulate.requests.course import RequestCourse, RequestRow
@@ -36,6 +37,18 @@ def mark_stale_steps(impact: Impact, measured: MeasuredRequests) -> np.ndarray:
     for span in (span for span in impact.spans if span.is_stale):
         is_stale |= (span.start <= middles) & (middles < span.end)
     return is_stale
+
+
+def excuse_halts(impact: Impact, halts: Iterable[Period]) -> Impact:
+    """Return an impact without the stale answers while its network is halted. The replay lets those succeed."""
+    spans = impact.spans
+    for start, end in halts:
+        parts = [span for span in spans if not span.is_stale]
+        for span in (span for span in spans if span.is_stale):
+            sides = replace(span, end=min(span.end, start)), replace(span, start=max(span.start, end))
+            parts += [side for side in sides if side.end - side.start > span.resolution_s]
+        spans = tuple(sorted(parts, key=lambda span: span.start))
+    return replace(impact, spans=spans)
 
 
 @dataclass(frozen=True, eq=False)
@@ -102,13 +115,27 @@ class ComparedRequests:
     def matches(self) -> bool:
         return bool(np.abs(np.cumsum(self.observed_s - self.predicted_s)).max() <= self.tolerance_s)
 
+    def suggest_shedding(self) -> list[str]:
+        """Return the input to correct if an overload fails too many requests in the replay."""
+        chain = self.course.chain
+        is_too_bad = self.is_comparable and (self.predicted_s - self.observed_s).sum() > self.tolerance_s
+        if not (is_too_bad and self.course.has_backlog()):
+            return []
+        return [
+            f"In the replay, the overload of {chain.name} queues up. If the excess was rejected at once, as with the"
+            f" status 429, state that limit in the spec of {chain.name}: `proxy: {{max-in-flight: N}}`."
+            " Otherwise check its `max-requests-per-second`."
+        ]
+
     def describe(self) -> str:
         """Return the failed requests on both sides."""
         assert self.measured is not None
         observed_s, predicted_s = float(self.observed_s.sum()), float(self.predicted_s.sum())
         count = count_unserved(self.impact)
         if self.course.chain.rate and count is not None:
-            observed = f"{format_requests(count)} requests"
+            stale = self.impact.stale_requests or 0.0
+            observed = f"{format_requests(count - stale)} requests"
+            observed += f" and gave {format_requests(stale)} stale answers" * bool(stale)
             predicted = self.course.describe_failed()
         else:
             observed = f"{humanize_duration(round(observed_s))} of its traffic"

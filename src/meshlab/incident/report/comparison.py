@@ -120,6 +120,10 @@ class Comparison:
         is_known = is_known and service not in self._list_unmeasured()
         return verdicts <= {"explained"} if verdicts or is_known else None
 
+    def list_corrections(self) -> list[str]:
+        """Return the inputs that may explain a mismatch."""
+        return [text for compared in self.requests.values() for text in compared.suggest_shedding()]
+
     def list_unverified(self) -> list[str]:
         """Return a sentence on the predicted outages that the evidence cannot check, if there are any."""
         unverified = [
@@ -143,7 +147,7 @@ class Comparison:
                 texts = "; ".join(symptom.text for symptom in matching[:MAX_DIFFERENCES])
                 rest = f"; and {len(matching) - MAX_DIFFERENCES} more" * (len(matching) > MAX_DIFFERENCES)
                 details.append(f"{LABELS[matching[0].verdict]}: {texts}{rest}.")
-        details += self.list_unverified()
+        details += [*self.list_corrections(), *self.list_unverified()]
         if not self.symptoms:
             return ReplayCheck(
                 None, "The evidence shows no symptom to check the replay against.", tuple(details)
@@ -222,6 +226,8 @@ def compare(
     symptoms += _compare_vault_pods(vault_pods, summary, runs, zero)
     symptoms += _compare_scraped_machines(summary, topology, runs, zero)
     predicted = _add_replicas(prediction.typical(), topology)
+    loads = set(map(str, replay.loads))
+    predicted = replace(predicted, events=tuple(one for one in predicted.events if one.text not in loads))
     seen = apply_requests(prediction, (compared.course for compared in requests.values()))
     prediction = replace(prediction, services=seen.services)
     has_packet_loss = any(fault.loss for fault in replay.scenario.faults)

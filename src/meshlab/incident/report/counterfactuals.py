@@ -31,7 +31,7 @@ from meshlab.incident.report.designs import (
     find_obstacle,
     needs_independence,
 )
-from meshlab.incident.report.runs import Conditions, Run
+from meshlab.incident.report.runs import Conditions, Run, Unserved
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import InputError, Topology
 from meshlab.simulate.requests.course import RequestCourse
@@ -59,7 +59,7 @@ class RequestSaving(NamedTuple):
     """The failed requests of a chain without and with a change, and their difference, in seconds of its traffic.
 
     `per_second` turns them into requests; it is 0 if the rate is unknown. `is_failover` means that requests failed
-    only until a lost replica was noticed.
+    only until a lost replica was noticed. `stale_share` of those seconds were stale answers in the evidence.
     """
 
     was: float
@@ -67,10 +67,14 @@ class RequestSaving(NamedTuple):
     saved: Quantiles
     per_second: float
     is_failover: bool = False
+    stale_share: float = 0.0
 
     def to_requests(self, seconds: float) -> float:
-        """Return the requests in some seconds; NaN if there are some, but the rate is unknown."""
-        return seconds and seconds * (self.per_second or math.nan)
+        """Return the failed requests in some seconds; NaN if there are some, but the rate is unknown."""
+        return seconds and seconds * (self.per_second or math.nan) * (1 - self.stale_share)
+
+    def to_stale_answers(self, seconds: float) -> float:
+        return seconds * self.per_second * self.stale_share
 
 
 @dataclass(frozen=True)
@@ -339,8 +343,8 @@ def _compare(
         was, would = _list_downtimes(today, service), _list_downtimes(changed, service)
         requests = None
         if service in today.courses and service in changed.courses:
-            failed_requests = conditions.failed_requests.get(service, math.inf)
-            requests = _compare_requests(today.courses[service], changed.courses[service], failed_requests)
+            unserved = conditions.unserved.get(service, Unserved(math.inf))
+            requests = _compare_requests(today.courses[service], changed.courses[service], unserved)
             requests = requests._replace(is_failover=_only_fails_over(today, service))
         result = Counterfactual(
             change, service, median(was), median(would), _subtract(was, would), requests=requests
@@ -349,18 +353,19 @@ def _compare(
             yield result
 
 
-def _compare_requests(today: RequestCourse, changed: RequestCourse, failed_requests: float) -> RequestSaving:
+def _compare_requests(today: RequestCourse, changed: RequestCourse, unserved: Unserved) -> RequestSaving:
     """Count both in seconds of today's traffic, because a design of the user's can have another rate.
 
-    Where the replay fails more than the `failed_requests` of the evidence, a change saves its share of those.
+    Where the replay fails more than the `unserved` requests of the evidence, a change saves its share of those.
     """
     rate, predicted_s = today.chain.rate, today.median_failed_s
     scale = changed.chain.rate / rate if rate and changed.chain.rate else 1.0
-    was_s = min(predicted_s, failed_requests / rate) if rate else predicted_s
+    was_s = min(predicted_s, unserved.total / rate) if rate else predicted_s
     share = was_s / predicted_s if predicted_s else 1.0
     savings = _subtract(today.failed_seconds, [scale * seconds for seconds in changed.failed_seconds])
     low, mid, high = (share * min(saved_s, predicted_s) if saved_s > 0 else saved_s for saved_s in savings)
-    return RequestSaving(was_s, was_s - mid, (low, mid, high), rate)
+    stale_share = unserved.stale and unserved.stale / unserved.total
+    return RequestSaving(was_s, was_s - mid, (low, mid, high), rate, stale_share=stale_share)
 
 
 def _subtract(was: Sequence[float], would: Sequence[float]) -> Quantiles:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import pairwise
@@ -38,14 +38,25 @@ class TrafficStep(NamedTuple):
     per_second: float
 
 
+class Unserved(NamedTuple):
+    """The `total` of `count_unserved`, and the `stale` answers among them."""
+
+    total: float
+    stale: float = 0.0
+
+
 @dataclass(frozen=True)
 class Run:
-    """The replicates of some faults on one design. `rates` replaces the spec's requests per second."""
+    """The replicates of some faults on one design. `rates` replaces the spec's requests per second.
+
+    `loads` are the steps of the measured traffic, which the simulator takes as faults.
+    """
 
     design: Topology
     scenario: Scenario
     prediction: Prediction
     rates: Mapping[str, float]
+    loads: Sequence[Fault]
 
     @cached_property
     def courses(self) -> Mapping[str, RequestCourse]:
@@ -64,22 +75,22 @@ class Run:
 
 @dataclass(frozen=True)
 class Conditions:
-    """What all replays of one incident share. `traffic` and `failed_requests` are the evidence, by service."""
+    """What all replays of one incident share. `traffic` and `unserved` are the evidence, by service."""
 
     parameters: Parameters | None = None
     seed: int = 0
     traffic: Mapping[str, list[TrafficStep]] = field(default_factory=dict)
-    failed_requests: Mapping[str, float] = field(default_factory=dict)
+    unserved: Mapping[str, Unserved] = field(default_factory=dict)
 
     def with_evidence(self, impacts: Iterable[Impact], zero: float) -> Conditions:
         """Return them with what was measured, for a scenario that starts at `zero` in Unix seconds."""
-        traffic, failed_requests = {}, {}
+        traffic, unserved = {}, {}
         for impact in impacts:
             if impact.requests and (steps := _fit_steps(impact.requests, zero)):
                 traffic[impact.service] = steps
             if (count := count_unserved(impact)) is not None:
-                failed_requests[impact.service] = count
-        return replace(self, traffic=traffic, failed_requests=failed_requests)
+                unserved[impact.service] = Unserved(count, impact.stale_requests or 0.0)
+        return replace(self, traffic=traffic, unserved=unserved)
 
     def run(self, design: Topology, scenario: Scenario, replicates: int) -> Run:
         """Simulate a scenario. Measured traffic replaces a stated load, and a leader that is no voter is dropped."""
@@ -88,8 +99,9 @@ class Conditions:
         faults = [
             fault for fault in scenario.faults if fault.kind != "load" or fault.targets[0] not in measured
         ]
-        for chain in (service.main.name for service in services):
-            faults += _list_loads(chain, self.traffic[chain], scenario.horizon)
+        chains = (service.main.name for service in services)
+        loads = [load for name in chains for load in _list_loads(name, self.traffic[name], scenario.horizon)]
+        faults += loads
         voters = {group.name: group.voters for group in design.raft_groups}
         leaders = {group: name for group, name in scenario.initial.items() if name in voters.get(group, ())}
         prediction = simulate(
@@ -101,7 +113,7 @@ class Conditions:
             fail_not_ready=False,
         )
         rates = {name: steps[0].per_second for name, steps in self.traffic.items()}
-        return Run(design, scenario, prediction, rates)
+        return Run(design, scenario, prediction, rates, loads)
 
 
 def count_unserved(impact: Impact) -> float | None:

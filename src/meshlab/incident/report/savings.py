@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from itertools import compress
 
 from meshlab.base.reporting.blocks import Block, Statement, Table
 from meshlab.incident.detect.bursts import group_by
@@ -30,15 +31,13 @@ def tabulate_savings(results: Sequence[Counterfactual], notes: str) -> tuple[Blo
         (
             result.change,
             result.service,
-            format_duration(result.was),
-            format_duration(result.would),
-            _format_saving(result.saved),
+            *_format_downtimes(result),
             _format_saved_requests(result),
             format_extra_cost(result),
         )
         for result in sorted(results, key=lambda result: -result.gain_s)
     )
-    headings = (
+    headings: tuple[str, ...] = (
         "change",
         "service",
         "downtime without it",
@@ -48,7 +47,9 @@ def tabulate_savings(results: Sequence[Counterfactual], notes: str) -> tuple[Blo
         "cost",
     )
     caption = f"{REPLICATES} simulations of the same faults with each change. {notes}".strip()
-    table = Table(caption, headings, rows, source=(COUNTERFACTUALS,))
+    filled = [any(column) for column in zip(*rows, strict=True)]
+    headings, *cells = (tuple(compress(row, filled)) for row in (headings, *rows))
+    table = Table(caption, headings, tuple(cells), source=(COUNTERFACTUALS,))
     return (table, *map(Statement, list_drawbacks(results)))
 
 
@@ -125,7 +126,10 @@ def _describe_losses(effects: Sequence[Counterfactual]) -> str:
         if one.service not in counts
     ]
     if counts:
-        phrases.insert(0, f"{format_requests(sum(counts.values()))} failed requests to {join_names(counts)}")
+        stale = sum(one.requests.to_stale_answers(abs(one.gain_s)) for one in effects if one.requests)
+        failed = f"{format_requests(sum(counts.values()))} failed requests to {join_names(counts)}"
+        phrases[:0] = [failed] * (any(counts.values()) or not stale)
+        phrases += [f"{format_requests(stale)} stale answers"] * bool(stale)
     return join_names(phrases)
 
 
@@ -139,11 +143,20 @@ def _name_with_price(result: Counterfactual) -> str:
     return f"{result.change} ({price})" if price else result.change
 
 
+def _format_downtimes(result: Counterfactual) -> tuple[str, str, str]:
+    """A chain has none. It is down above a share of failed requests, which the smallest saving can cross."""
+    if result.requests:
+        return "", "", ""
+    return format_duration(result.was), format_duration(result.would), _format_saving(result.saved)
+
+
 def _format_saved_requests(result: Counterfactual) -> str:
     if result.requests is None:
         return ""
     if result.requests.per_second:
-        return format_requests(result.requests.to_requests(result.gain_s))
+        stale = result.requests.to_stale_answers(result.gain_s)
+        rest = f", and {format_requests(stale)} stale answers" if stale else ""
+        return format_requests(result.requests.to_requests(result.gain_s)) + rest
     return f"{_format_signed(round(result.gain_s))} of traffic"
 
 

@@ -9,7 +9,7 @@ from functools import reduce
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from meshlab.incident.report.comparison import name_pods
+from meshlab.incident.report.comparison import Comparison, name_pods
 from meshlab.model import State, Timeline, Topology
 from meshlab.views.plots.timeline import WIDTH_INCHES, plot_timeline, select_default_lanes
 from meshlab.views.topology.plot import plot_topology
@@ -124,16 +124,20 @@ def _find_worst_time(*timelines: Timeline) -> float:
     return (start + end) / 2
 
 
-def plot_replay_diagrams(
-    topology: Topology, observed: Timeline, predicted: Timeline, time: float | None = None
-) -> Figure:
+def plot_replay_diagrams(topology: Topology, comparison: Comparison, time: float | None = None) -> Figure:
     """Draw the cluster as observed and as simulated. Components whose state was not observed are drawn plain."""
     from matplotlib.figure import Figure
 
-    # With a rate, a replica would be labelled with its load at the spec's peak, which is not the day's.
-    idle = (replace(workload, requests_per_second=0.0) for workload in topology.workloads)
-    topology = reduce(Topology.with_component, idle, topology)
+    observed, predicted = comparison.observed, comparison.predicted
     time = _find_worst_time(observed, predicted) if time is None else time
+    # A replica is labelled with its load. That needs the measured traffic, because the spec's peak is not the day's.
+    rates = {
+        name: next(row.offered_per_s for row in reversed(compared.rows) if row.time_s <= time)
+        for name, compared in comparison.requests.items()
+        if compared.measured and not compared.measured.is_estimated and compared.course.chain.rate
+    }
+    loaded = (replace(one, requests_per_second=rates.get(one.name, 0.0)) for one in topology.workloads)
+    topology = reduce(Topology.with_component, loaded, topology)
     clock = f"{datetime.fromtimestamp((observed.epoch or 0.0) + time, UTC):%H:%M:%S} UTC"
     width, height = plot_topology(
         topology, timeline_state=_get_diagram_states(topology, predicted, time), compact=True

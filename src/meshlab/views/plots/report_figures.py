@@ -54,7 +54,7 @@ def _render_cluster(report: Report) -> dict[str, bytes]:
         states = comparison.observed, comparison.predicted
         figures = {
             "replay": plot_replay_lanes(report.topology, *states, inches=PRINT_WIDTH_INCHES),
-            "diagrams": plot_replay_diagrams(report.topology, *states),
+            "diagrams": plot_replay_diagrams(report.topology, comparison),
         }
         if has_failed_requests(comparison.impact, comparison):
             figures["requests"] = plot_failed_requests(comparison.impact, comparison)

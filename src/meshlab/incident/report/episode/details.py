@@ -140,6 +140,7 @@ def _describe_replay(simulation: CauseSimulation | NotSimulated) -> tuple[Block,
         )
     return (
         Statement(simulation.check.verdict, (REPLAY,)),
+        *(Statement(text.replace("`", "")) for text in simulation.comparison.list_corrections()),
         Figure("requests", "The failed requests as measured and as predicted"),
         Figure("replay", "The predicted and the observed states", "A gap in an observed row means unknown."),
         Figure("diagrams", "The cluster as observed and as simulated", "A plain component was not observed."),

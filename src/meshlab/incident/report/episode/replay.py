@@ -13,7 +13,7 @@ from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.formatting import join_names
 from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding, get_fault_definition
 from meshlab.incident.episodes.scope import SHARED_CAUSE, in_scope
-from meshlab.incident.impact.assessment import assess_impact
+from meshlab.incident.impact.assessment import IncidentImpact, assess_impact
 from meshlab.incident.rank.scenario import (
     NO_DESIGN,
     FindingScenario,
@@ -33,6 +33,7 @@ from meshlab.incident.rank.stated import (
 from meshlab.incident.record import Incident
 from meshlab.incident.report import counterfactuals
 from meshlab.incident.report.blocks import COUNTERFACTUALS, REPLAY
+from meshlab.incident.report.compared_requests import excuse_halts
 from meshlab.incident.report.comparison import Comparison, ReplayCheck, compare
 from meshlab.incident.report.from_logs.summary import CONFIRMED, list_confirmed, period, seconds
 from meshlab.incident.report.probed_states import predict_probed_states
@@ -45,6 +46,7 @@ from meshlab.model.health.forks import judge_as_observed
 from meshlab.model.states import pick_worse_state
 from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.run.prediction import Prediction
+from meshlab.simulate.scenario.scenario import collect_effects
 
 MIN_SIMULATED_PROBABILITY = 0.5
 """The lowest probability at which a low-confidence cause is simulated."""
@@ -351,13 +353,24 @@ def simulate_cause(incident: Incident, summary: Summary, seed: int = 0) -> Cause
     return simulate_setup(incident, summary, setup, seed)
 
 
+def _excuse_stated_halts(
+    impact: IncidentImpact, topology: Topology, setup: FindingScenario
+) -> IncidentImpact:
+    halted = collect_effects(setup.scenario.faults, topology).halted
+    services = (
+        excuse_halts(one, [(setup.zero + at, setup.zero + end) for at, end, _ in halted.get(one.service, ())])
+        for one in impact.services
+    )
+    return replace(impact, services=tuple(services))
+
+
 def simulate_setup(
     incident: Incident, summary: Summary, setup: FindingScenario, seed: int
 ) -> CauseSimulation:
     """Replay a scenario, and compare it with the evidence. Its counterfactuals are simulated when first needed."""
     topology = judge_on_incident(incident.topology, incident, summary)
     parameters = Parameters.embedded() if incident.about.get("profile") == "embedded" else None
-    impact = assess_impact(incident, summary)
+    impact = _excuse_stated_halts(assess_impact(incident, summary), topology, setup)
     conditions = Conditions(parameters, seed).with_evidence(impact.services, setup.zero)
     probed = predict_probed_states(topology, setup.scenario, parameters, seed) if incident.samples else []
     comparison = compare(
