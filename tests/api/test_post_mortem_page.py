@@ -128,7 +128,39 @@ def test_replay_that_does_not_match_prices_nothing(load, cluster, tmp_path):
     assert incident.counterfactuals().to_frame().empty
     own = incident.counterfactuals({"third": add_replica(cluster)}).to_frame()
     assert own["failed_requests_saved"].isna().all()
-    assert read_pages(incident, tmp_path)[1]["Actions"].strip() == "Not written yet."
+    assert "because the replay does not match" in read_pages(incident, tmp_path)[1]["Actions"]
+
+
+def test_actions_say_that_no_change_helps(load, tmp_path):
+    incident = load(lambda _: 0).with_faults([{"at": "09:30", "fail": "omni", "for": "5m"}])
+    assert "No simulated change" in read_pages(incident, tmp_path)[1]["Actions"]
+
+
+def test_chain_saves_no_downtime_by_failing_slightly_fewer_requests(load, cluster, tmp_path):
+    incident = load(lambda minute: 97 * bool(errors(minute))).with_faults([ERRORS | {"share": "97%"}])
+    designs = {"proxy": cluster.update("ethereum", proxy={"retries": 1})}
+    assert re.search(r"failed.requests.saved +extra", repr(incident.counterfactuals(designs)))
+    incident.report(tmp_path / "night.md", designs=designs)
+    assert "| service | failed requests saved |" in (tmp_path / "night-appendix.md").read_text()
+
+
+def test_overload_that_was_shed_names_the_traffic_and_the_missing_limit(load, cluster, tmp_path):
+    fault = [{"at": "09:20", "fail": "ethereum-0-0", "until": "10:08"}]
+    incident = load(outage, lambda minute: 500 + minute // 60 * 40).with_faults(fault)
+    assert incident.replay().matches is False
+    assert "max-in-flight" in incident.replay().notes[1]
+    impact = read_pages(incident, tmp_path)[1]["Impact"]
+    assert "about 508 a second: more than the spec's peak (300) and the limit of one replica (400)" in impact
+
+    limited = cluster.update("ethereum", proxy={"max-in-flight": 20})
+    replay = load(outage, lambda minute: 500 + minute // 60 * 40, cluster=limited).with_faults(fault).replay()
+    assert replay.matches and "max-in-flight" not in str(replay.notes)
+    assert "load 125 %" in str(
+        [text.get_text() for axes in replay.diagram("09:40").axes for text in axes.texts]
+    )
+    assert "times its requests" not in str(
+        [text.get_text() for text in replay.plot(view="states").axes[0].texts]
+    )
 
 
 @pytest.mark.parametrize(("causes", "recommended"), [([], []), (["erased", "mistyped flag"], ["third"])])

@@ -32,6 +32,7 @@ from meshlab.incident.report.from_logs.summary import ASSUMED_FAULT, list_confir
 from meshlab.incident.report.log_lines import format_log_line
 from meshlab.incident.report.page_limit import count_fitting, estimate_lines
 from meshlab.incident.report.response import tabulate_response
+from meshlab.incident.report.savings import MISMATCH_NOTE
 from meshlab.incident.report.timeline import IncidentTimeline, format_time_range
 from meshlab.incident.summary.causes import Cause
 
@@ -272,6 +273,14 @@ def _measure_action(action: Action, facts: ReportFacts) -> float:
     return max(owner_lines, estimate_lines(_format_action(action), action.evidence[:1], _ACTION_WIDTH))
 
 
+def _explain_no_action(facts: ReportFacts) -> str:
+    if facts.comparison is None or facts.written.removed_actions:
+        return "Not written yet."
+    if facts.comparison.check.reproduces is False:
+        return f"Not written yet. {MISMATCH_NOTE}."
+    return "Not written yet. No simulated change is sure to help enough to be recommended."
+
+
 def _split_actions(facts: ReportFacts, fitting: Sequence[Action]) -> tuple[Section, Section]:
     chosen = [action for action in facts.actions if action in fitting]
     rest = [action for action in facts.actions if action not in chosen]
@@ -291,6 +300,6 @@ def _split_actions(facts: ReportFacts, fitting: Sequence[Action]) -> tuple[Secti
     extras += ["the commands"] if commands else []
     table = tabulate(chosen, f"The appendix has {join_names(extras)}." if extras else "")
     return (
-        Section("Actions", table or (Sentence("Not written yet."),), anchor="actions"),
+        Section("Actions", table or (Sentence(_explain_no_action(facts)),), anchor="actions"),
         Section("Other actions and commands", (*tabulate(rest), *commands), anchor="more-actions"),
     )

@@ -6,13 +6,15 @@ import math
 import re
 from collections.abc import Iterator, Sequence
 
+import numpy as np
+
 from meshlab.base.reporting.blocks import Statement
 from meshlab.base.units import humanize_duration
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.formatting import join_names, summarize_names
 from meshlab.incident.episodes.signs import describe_without_episode
 from meshlab.incident.impact.assessment import assess_impact
-from meshlab.incident.impact.service import Impact, format_duration
+from meshlab.incident.impact.service import Impact, format_duration, format_requests
 from meshlab.incident.rank.scenario import has_spec
 from meshlab.incident.rank.stated import describe_together
 from meshlab.incident.record import Incident
@@ -58,6 +60,7 @@ from meshlab.incident.report.savings import list_preventive_actions
 from meshlab.incident.report.team_clock import TeamClock
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.summary.records import Summary
+from meshlab.model import Topology
 from meshlab.model.chains.states import ReplicaState
 from meshlab.simulate.scenario.kinds.interface import format_target
 from meshlab.simulate.scenario.scenario import Fault
@@ -65,6 +68,7 @@ from meshlab.simulate.scenario.scenario import Fault
 MAX_CONSEQUENCES = 3
 MAX_OBJECTS = 6
 SAME_START_S = 30.0
+EXCESS_TRAFFIC_FACTOR = 1.1
 MAX_HEADLINE_CAUSE = 140
 """A cause with more characters is left to its own section."""
 _DETERMINER_PATTERN = re.compile(r"(?:The|An?|Both|All|One|Two|Three|Our|No|Some|Every|Each) ")
@@ -291,6 +295,7 @@ def _describe_impact(
         scope += "; unreachable only through the cluster" * (impact.service in indirect)
         basis = f" (from {impact.basis})" if impact.basis not in ("", "logs") else ""
         yield Statement(f"{impact.service}: {impact.text}{share}{scope}{basis}.", impact.proof[:1])
+        yield from _describe_excess_traffic(impact, incident.topology)
     if served:
         yield Statement(f"Served throughout: {join_names(served)}.")
     down = {impact.service for impact in impacts if impact.periods}
@@ -325,6 +330,23 @@ def _describe_impact(
             yield Statement("The logs do not show for how long clients were affected.")
         elif not served:
             yield Statement("No outage or sustained client failure was logged, so the downtime is unknown.")
+
+
+def _describe_excess_traffic(impact: Impact, topology: Topology) -> Iterator[Statement]:
+    """Yield the mean traffic during a chain's failures, if it was clearly above the spec's peak."""
+    measured, peak = impact.requests, impact.requests_per_second
+    if measured is None or measured.is_estimated or not peak:
+        return
+    is_failing = (measured.shares >= measured.min_failed_share) & np.isfinite(measured.offered)
+    rate = measured.offered[is_failing].sum() / (measured.seconds[is_failing].sum() or math.inf)
+    if rate > EXCESS_TRAFFIC_FACTOR * peak:
+        limit = getattr(topology[impact.service], "max_requests_per_second", 0.0)
+        yield Statement(
+            f"While requests failed, {impact.service} got about {format_requests(rate)} a second: "
+            f"more than the spec's peak ({peak:,.0f})"
+            + (f" and the limit of one replica ({limit:,.0f})." if 0 < limit < rate else "."),
+            measured.proof[:1],
+        )
 
 
 def _describe_failing_objects(summary: Summary) -> Iterator[Statement]:
