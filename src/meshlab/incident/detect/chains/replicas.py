@@ -7,7 +7,7 @@ from bisect import bisect_right
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from itertools import pairwise
+from itertools import combinations, pairwise
 from statistics import median
 from typing import Any
 
@@ -16,13 +16,22 @@ from meshlab.incident.detect.chains.readings import YOUNG_CHAIN_HEIGHT, ReplicaR
 from meshlab.incident.detect.chains.sync_health import correct_states, list_report_bounds
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.model.chains import states as replica_states
-from meshlab.model.chains.states import MIN_LIMIT_S, Reading, ReplicaState, StateInterval
+from meshlab.model.chains.states import (
+    MIN_LIMIT_S,
+    NORMAL_PACE,
+    SYNC_PACE,
+    Reading,
+    ReplicaState,
+    StateInterval,
+)
 from meshlab.model.platform.chain_service import get_max_head_age_s
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import MAINNET
 
 MAX_LAG_POINTS = 500
 MIN_LIMIT_BLOCKS = 3
+MIN_PACE_MINUTES = 3
+"""So many minutes show a block rate. The one in which a chain halts or resumes can have any."""
 MAX_SILENCE_S = 3600.0
 """A log that ends longer than this before the others was probably saved at another time."""
 _SOURCES = ("probe", "metrics", "log", "events", "consensus metrics", "consensus log")
@@ -220,10 +229,36 @@ def _read_capture(
 def _get_block_time(
     replica: ReplicaReadings, readings: Sequence[Reading], network: Sequence[Sequence[Reading]]
 ) -> float:
-    """Return mainnet's block time at that date, or the measured one for another network."""
+    """Return mainnet's block time at that date, or the measured one if the heights show another."""
     chain = CHAINS[replica.role]
     nominal_s = chain.get_block_interval(readings[-1].time if replica.is_dated else math.inf)
     is_young = all((one.height or 0) < YOUNG_CHAIN_HEIGHT for one in readings)
     if replica.network not in ("", MAINNET) or (is_young and chain.earlier_block_intervals):
         return replica_states.measure_block_time(network, nominal_s)
-    return nominal_s
+    return _measure_shared_block_time(network, nominal_s, get_max_head_age_s(replica.role)) or nominal_s
+
+
+def _measure_shared_block_time(
+    network: Sequence[Sequence[Reading]], nominal_s: float, limit_s: float
+) -> float | None:
+    """Return the block time of two replicas that stay level and never have the nominal one.
+
+    Replicas that lag do so at their own speeds, so these follow their chain, unless one reports a lag.
+    """
+    if any((one.head_age_s or 0.0) > limit_s for readings in network for one in readings):
+        return None
+    heads = ([(one.time, one.height) for one in readings if one.height] for readings in network)
+    for first, second in combinations(filter(None, heads), 2):
+        by_minute = {time // MIN_LIMIT_S: (time, height) for time, height in first}
+        block_times_s, leads = [], []
+        for (start, earlier), (end, height) in pairwise(by_minute.values()):
+            position = bisect_right(second, end, key=lambda head: head[0])
+            if height > earlier and 0 < position < len(second):
+                block_times_s.append((end - start) / (height - earlier))
+                leads.append(max(second[position - 1][1] - height, height - second[position][1]))
+        nominal_count = sum(NORMAL_PACE[0] <= nominal_s / one <= NORMAL_PACE[1] for one in block_times_s)
+        if nominal_count < MIN_PACE_MINUTES <= len(block_times_s) - nominal_count:
+            block_s = median(block_times_s)
+            if median(leads) * block_s <= limit_s and nominal_s / block_s < SYNC_PACE:
+                return block_s
+    return None
