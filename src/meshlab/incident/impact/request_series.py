@@ -118,7 +118,7 @@ def find_requests(incident: Incident, summary: Summary | None) -> RequestEvidenc
             continue
         probes = next(iter(_measure_probes(group)), None)
         candidates[service] = [
-            one.add_lost_traffic(probes) if one.source is Source.REQUESTS else one
+            one.add_lost_traffic(probes).fill_gaps(probes) if one.source is Source.REQUESTS else one
             for one in candidates.get(service, ())
         ]
         if errors := _measure_server_errors(group, entry.kind):

@@ -37,6 +37,8 @@ _MIN_PART_SHARE = 0.05
 """A gap in a series with less of the traffic, such as that of the status 404, changes no share."""
 _MAX_EXCESS = 1.25
 """Series that were sampled at different moments can show this many failures for each request."""
+_NEARBY_STEPS = 30
+"""So many steps on each side of a gap give its usual traffic."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -63,6 +65,10 @@ class MeasuredRequests:
         Whether a proxy's counters show that most of the failures had a 5xx status.
     period
         What it was clipped to, which its `edges` may not reach.
+    has_served_before
+        Whether its requests were seen to succeed just before the first edge.
+    probes, probed
+        The probes that stand in for missing samples, and the periods in which they do.
     """
 
     source: Source
@@ -77,6 +83,9 @@ class MeasuredRequests:
     usual_share: float = 0.0
     has_server_errors: bool = False
     period: Period = (-math.inf, math.inf)
+    has_served_before: bool = False
+    probes: MeasuredRequests | None = None
+    probed: tuple[Period, ...] = ()
 
     @cached_property
     def resolution_s(self) -> float:
@@ -114,6 +123,11 @@ class MeasuredRequests:
         return tuple((start, end) for start, end in runs if 2 * self.resolution_s < end - start < math.inf)
 
     @property
+    def unseen_starts(self) -> set[float]:
+        """The times at which failures may have been under way before the samples show them."""
+        return {end for _, end in self.gaps} | (set() if self.has_served_before else {float(self.edges[0])})
+
+    @property
     def failed_requests(self) -> float | None:
         return float(np.nansum(self.failed)) if np.isfinite(self.failed).any() else None
 
@@ -130,8 +144,21 @@ class MeasuredRequests:
     @property
     def failed_s(self) -> float | None:
         """The length of a total outage that fails the same share of the requests."""
-        shares = self._mean_shares
+        shares = self._mean_shares.copy()
+        # A counter that restarted in a gap has seen only the end of it.
+        for step in np.flatnonzero(self.is_gap & (shares > 0)):
+            usual = self._estimate_rate(self.edges[step]) * self.seconds[step]
+            shares[step] *= self.total[step] / np.fmax(self.total[step], usual)
         return float(np.nansum(shares * self.seconds)) if np.isfinite(shares).any() else None
+
+    def _estimate_rate(self, time: float) -> float:
+        """Return the usual requests per second around a time. Callers retry while requests fail, so that is avoided."""
+        is_counted = np.isfinite(self.shares * self.total)
+        is_usual = is_counted & (self.shares < self.min_failed_share)
+        steps = np.flatnonzero(is_usual if is_usual.any() else is_counted)
+        position = int(np.searchsorted(self.edges[steps], time))
+        steps = steps[max(position - _NEARBY_STEPS, 0) : position + _NEARBY_STEPS]
+        return float(np.median((self.offered / self.seconds)[steps])) if len(steps) else math.nan
 
     def compute_share(self, periods: Sequence[Period]) -> float | None:
         """Return the share of the requests that failed within some periods."""
@@ -171,6 +198,9 @@ class MeasuredRequests:
             lost=np.nan_to_num(self.lost * parts)[kept],
             is_gap=self.is_gap[kept],
             period=period,
+            has_served_before=bool(
+                (self.shares[self.edges[:-1] < period[0]][-1:] < self.min_failed_share).any()
+            ),
         )
 
     def add_lost_traffic(self, probes: MeasuredRequests | None) -> MeasuredRequests:
@@ -185,13 +215,52 @@ class MeasuredRequests:
         )
         return replace(self, shares=shares, lost=lost)
 
+    def fill_gaps(self, probes: MeasuredRequests | None) -> MeasuredRequests:
+        """Return it with the share of failed `probes`, at the usual traffic, wherever it has no samples."""
+        if probes is None:
+            return self
+        filled, averaged = self, probes.average_scattered()
+        for gap in replace(self, period=(float(probes.edges[0]), float(probes.edges[-1]))).gaps:
+            if part := averaged.clip(gap):
+                filled = filled._insert(part, self._estimate_rate(gap[0]))
+        return replace(filled, probes=probes)
+
+    def _insert(self, probes: MeasuredRequests, per_second: float) -> MeasuredRequests:
+        """Return it with probes in a gap, unless its counters rose across that by twice what the probes explain."""
+        edges = np.union1d(self.edges, probes.edges)
+        seconds = np.diff(edges)
+
+        def spread(amounts: np.ndarray) -> np.ndarray:
+            return Amounts(self.edges, amounts, self.is_gap).resample(edges)
+
+        shares = _look_up(probes.shares, probes.edges, edges)
+        is_probed = np.isfinite(shares)
+        failed, total = spread(self.failed), spread(self.total)
+        total[is_probed] = np.fmax(total, per_second * seconds)[is_probed]
+        estimates = (shares * total)[is_probed]
+        unexplained = max(np.nansum(failed[is_probed]) - np.nansum(estimates), 0.0)
+        if unexplained > np.nansum(estimates + self.min_failed_share * total[is_probed]):
+            return self
+        failed[is_probed] = estimates + unexplained * seconds[is_probed] / seconds[is_probed].sum()
+        return replace(
+            self,
+            edges=edges,
+            shares=np.where(is_probed, shares, _look_up(self.shares, self.edges, edges)),
+            failed=failed,
+            total=total,
+            lost=np.nan_to_num(spread(self.lost)),
+            is_gap=(_look_up(self.is_gap, self.edges, edges) != 0) & ~is_probed,
+            probed=(*self.probed, (float(probes.edges[0]), float(probes.edges[-1]))),
+        )
+
     def assume_rate(self, per_second: float) -> MeasuredRequests:
         """Return it with the spec's rate in place of a total that was not measured."""
         if not per_second or np.isfinite(self.total).any():
             return self
         total = per_second * self.seconds
         if np.isfinite(self.failed).any():
-            return replace(self, shares=np.where(self.is_gap, np.nan, _divide(self.failed, total)))
+            failed = np.where(np.isnan(self.failed), self.shares * total, self.failed)
+            return replace(self, failed=failed, shares=np.where(self.is_gap, np.nan, _divide(failed, total)))
         return replace(self, failed=self.shares * total, total=total, is_estimated=True)
 
     def list_spans(self) -> list[Span]:
@@ -216,22 +285,29 @@ class MeasuredRequests:
         states = [_classify_share(share, self.min_failed_share) for share in shares.tolist()]
         first = 0
         is_lost = (self.lost > np.nan_to_num(self.failed)).tolist()
-        for (state, is_mostly_lost), run in groupby(zip(states, is_lost, strict=True)):
+        kinds = zip(states, is_lost, self._select(self.probed).tolist(), strict=True)
+        for (state, is_mostly_lost, is_probed), run in groupby(kinds):
             after = first + len(list(run))
+            origin = self.probes if self.probes and is_probed else self
             if state is not None:
                 yield Span(
                     state,
                     float(self.edges[first]),
                     float(self.edges[after]),
-                    self.source,
-                    tuple(dict.fromkeys(map(self.series[0].cite, self.edges[[first, after]]))),
-                    margin_s=self.resolution_s / 2 if self.source is Source.PROBES else 0.0,
-                    resolution_s=self.resolution_s,
+                    origin.source,
+                    tuple(dict.fromkeys(map(origin.series[0].cite, self.edges[[first, after]]))),
+                    margin_s=origin.resolution_s / 2 if origin.source is Source.PROBES else 0.0,
+                    resolution_s=origin.resolution_s,
                     has_ended=after < len(states) and bool(self.is_observed[after]),
                     fails_requests=state is not State.UP,
                     is_lost=is_mostly_lost,
                 )
             first = after
+
+
+def _look_up(values: np.ndarray, edges: np.ndarray, finer_edges: np.ndarray) -> np.ndarray:
+    """Return the value of the step in which each finer step lies; NaN outside the edges."""
+    return np.concatenate(([np.nan], values, [np.nan]))[np.searchsorted(edges, finer_edges[:-1], "right")]
 
 
 def _find_usual_share(shares: np.ndarray) -> float:
