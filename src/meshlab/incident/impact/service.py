@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -25,6 +25,8 @@ BUDGET_S = 30 * 86400 * 0.001
 MAX_UNOBSERVED_S = 5.0
 """A service whose state is unknown for longer, and for more than two samples, has not "served throughout"."""
 MAX_CITATIONS = 2
+MIN_PAUSE_S = 60.0
+"""Failures are separate outages if they are further apart than this and two samples."""
 Verdict = Literal["down", "degraded", "served", "followed", "unknown"]
 
 
@@ -69,6 +71,28 @@ class Impact:
     def failures(self) -> tuple[Span, ...]:
         """Its `periods`, and the spans in which only some of its requests failed."""
         return tuple(span for span in self.spans if span.fails_requests or not span.state.serving)
+
+    @property
+    def outages(self) -> list[list[Span]]:
+        """Its dated `failures`, divided wherever it recovered. A gap in the evidence is no recovery."""
+        outages: list[list[Span]] = []
+        pause_s = MIN_PAUSE_S + 2 * self.resolution_s
+        recovered = math.inf
+        for span in (span for span in self.spans if span.is_dated):
+            if span.state.serving and not span.fails_requests:
+                if outages and span.source is outages[-1][-1].source:
+                    recovered = min(recovered, span.start)
+                continue
+            if not outages or span.start - recovered > pause_s:
+                outages.append([])
+            outages[-1].append(span)
+            recovered = span.end if span.has_ended else math.inf
+        return outages
+
+    def is_cut_off(self, spans: Sequence[Span]) -> bool:
+        """Return whether some failures may have lasted longer, because they border on a time without samples."""
+        unseen = self.requests.unseen_starts if self.requests else ()
+        return self.has_untimed_failures or any(not span.has_ended or span.start in unseen for span in spans)
 
     @property
     def has_served(self) -> bool:
@@ -273,6 +297,8 @@ class Impact:
         fraction = self.error_budget_fraction
         if not fraction:
             return "unknown" if fraction is None else "none"
+        if self.is_fully_measured and not self.is_end_unknown:
+            return format_budget_share(fraction * BUDGET_S)
         return f"at least {format_budget_share(_round_down(fraction, 2) * BUDGET_S)}"
 
     def to_dict(self) -> dict[str, Any]:
@@ -334,8 +360,10 @@ class Impact:
             return f"about {_round_down(count, 2):,.0f} requests failed at the spec's peak rate"
         if self.requests.is_estimated:
             return f"about {format_requests(count)} requests failed at the spec's peak rate"
-        bound = "" if self.is_fully_measured else "at least "
-        return f"{bound}{format_requests(count)} requests failed"
+        is_probed = self.requests.compute_share(self.requests.probed)
+        bound = "at least " if not self.is_fully_measured else "about " if is_probed else ""
+        basis = ", at the usual traffic where only probes ran" if is_probed else ""
+        return f"{bound}{format_requests(count)} requests failed{basis}"
 
     def _describe_failures(self) -> Iterator[str]:
         if not all(span.is_stale for span in self.periods):
@@ -360,6 +388,9 @@ class Impact:
         duration = (
             f"at least {format_lower_bound(outage_s)}" if outage_s >= TIME_RESOLUTION_S else "an unknown time"
         )
+        spans = [span for span in self.periods if not span.is_stale]
+        if self.requests and all(span.fails_requests for span in spans) and not self.is_cut_off(spans):
+            duration = format_duration(math.fsum(span.length_s for span in spans))
         dependency = f" (depends on {self.dependency})" if self.dependency else ""
         end = ", no end logged" if self._is_open and not self.failures[-1].is_stale else ""
         return f"{effect} for {duration}{dependency}{end}"

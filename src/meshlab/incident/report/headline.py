@@ -25,6 +25,7 @@ class _Effect(NamedTuple):
     predicate: str
     length_s: float
     is_bound: bool
+    outage_count: int = 1
 
 
 def describe_impact(impacts: Iterable[Impact]) -> str:
@@ -45,25 +46,30 @@ def _describe_group(effects: Mapping[str, Sequence[_Effect]]) -> str:
     """Return the clause of some services whose effects differ only in length."""
     kinds = zip(*effects.values(), strict=True)
     predicates = join_names(f"{alike[0].predicate} {_describe_length(alike)}".strip() for alike in kinds)
+    counts = {one.outage_count for alike in effects.values() for one in alike}
+    if len(counts) == 1 and (count := counts.pop()) > 1:
+        predicates += f" in {count} outages"
     if len(effects) > 1:
         predicates = predicates.replace("was ", "were ").replace(" its ", " their ")
     return f"{summarize_names(list(effects), MAX_NAMES)} {predicates}"
 
 
 def _iter_effects(impact: Impact) -> Iterator[_Effect]:
-    """Yield each kind of harm. Samples at the edges of an outage fail in part, and are no harm of their own."""
+    """Yield each kind of harm. Partial failures beside a longer outage are left to the page."""
     spans_by_kind = group_by(impact.failures, _name_harm)
     lengths_s = {kind: math.fsum(span.length_s for span in spans) for kind, spans in spans_by_kind.items()}
     longest = max(lengths_s, key=lengths_s.__getitem__, default="")
     for kind, spans in spans_by_kind.items():
-        if kind != longest and lengths_s[kind] <= 2 * impact.resolution_s:
+        is_lesser = spans[0].state.serving and not spans_by_kind[longest][0].state.serving
+        if kind != longest and (is_lesser or lengths_s[kind] <= 2 * impact.resolution_s):
             continue
         share = impact.requests and impact.requests.compute_share([(span.start, span.end) for span in spans])
         amount = f"{100 * share:.0f} %" if share else "some"
         is_logged = any(span.source is Source.LOGS for span in spans)
-        is_bound = is_logged or not all(span.has_ended for span in spans) or impact.has_untimed_failures
+        is_bound = is_logged or impact.is_cut_off(spans)
         length_s = min(lengths_s[kind], impact.outage_s) if is_logged else lengths_s[kind]
-        yield _Effect(kind.format(amount), length_s, is_bound)
+        count = sum(kind in map(_name_harm, outage) for outage in impact.outages)
+        yield _Effect(kind.format(amount), length_s, is_bound, count)
     if impact.has_untimed_failures and not impact.failures:
         yield _Effect("failed some of its requests", 0.0, is_bound=True)
     elif impact.client_failures and not impact.failures:

@@ -9,6 +9,7 @@ import re
 import textwrap
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import pairwise
 from typing import NamedTuple
 
 from meshlab.base.reporting.blocks import (
@@ -21,8 +22,10 @@ from meshlab.base.reporting.blocks import (
     Table,
     to_plain_text,
 )
+from meshlab.incident.detect.bursts import group_overlapping
 from meshlab.incident.detect.formatting import format_count, join_names, shorten_text, summarize_names
-from meshlab.incident.impact.service import format_requests
+from meshlab.incident.episodes.scope import seconds
+from meshlab.incident.impact.service import MIN_PAUSE_S, format_requests
 from meshlab.incident.report.actions import Action
 from meshlab.incident.report.blocks import COUNTERFACTUALS, build_table
 from meshlab.incident.report.facts import STATED, WRITTEN, Milestone, ReportFacts
@@ -33,7 +36,7 @@ from meshlab.incident.report.log_lines import format_log_line
 from meshlab.incident.report.page_limit import count_fitting, estimate_lines
 from meshlab.incident.report.response import tabulate_response
 from meshlab.incident.report.savings import MISMATCH_NOTE
-from meshlab.incident.report.timeline import IncidentTimeline, format_time_range
+from meshlab.incident.report.timeline import MAX_RELAPSES, IncidentTimeline, format_time_range
 from meshlab.incident.summary.causes import Cause
 
 OVERVIEW = "overview"
@@ -156,6 +159,9 @@ def _describe_extent(facts: ReportFacts) -> str:
         f" and ended at {clock.format_time(ended.time)}" if ended else "; the evidence does not show its end"
     )
     affected = [one for one in facts.assessment.services if one.failures or one.client_failures]
+    if any(began.time in one.requests.unseen_starts for one in affected if one.requests):
+        start += " or earlier"
+    end += _describe_pauses(facts)
     counted = [one for one in affected if one.requests and not one.requests.is_estimated]
     count = sum(one.failed_requests or 0.0 for one in counted)
     if not count:
@@ -163,6 +169,21 @@ def _describe_extent(facts: ReportFacts) -> str:
     amount = "About" if all(one.is_fully_measured for one in counted) else "At least"
     services = join_names(one.service for one in counted if one.failed_requests)
     return f"{start}{end}. {amount} {format_requests(count)} requests to {services} failed."
+
+
+def _describe_pauses(facts: ReportFacts) -> str:
+    """Return the clause on the times between two outages in which no service failed."""
+    services = facts.assessment.services
+    bounds = [(spans[0].start, spans[-1].end) for one in services for spans in one.outages]
+    bounds += [
+        (seconds(one.start), seconds(one.end)) for impact in services for one in impact.client_failures
+    ]
+    groups = group_overlapping(bounds, lambda one: (one[0], one[1] + MIN_PAUSE_S))
+    pauses = [(max(end for _, end in earlier), later[0][0]) for earlier, later in pairwise(groups)]
+    if len(pauses) > MAX_RELAPSES:
+        return f", with {len(pauses)} pauses"
+    ranges = join_names(" to ".join(map(facts.clock.format_time, pause)) for pause in pauses)
+    return f", with a pause from {ranges}" if pauses else ""
 
 
 def _format_event(entry: Milestone) -> str:

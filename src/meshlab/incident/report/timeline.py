@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from itertools import chain, zip_longest
+from itertools import chain, pairwise, zip_longest
 from typing import NamedTuple
 
 from meshlab.incident.detect.bursts import group_by
@@ -34,12 +34,14 @@ MIN_ENTRIES, MAX_ENTRIES = 7, 12
 MAX_NOTES = 8
 """More notes than this are a chat, from which only the author can choose well."""
 MAX_EARLIER_CHANGES = 2
+MAX_RELAPSES = 2
+"""So many recoveries that did not last are listed with the next onset, in addition to `MAX_ENTRIES`."""
 MIN_RANGE_S = 10.0
 SAME_EVENT_S = 60.0
 """More evidence can change the clock corrections, and with them the time of an entry that was chosen or removed."""
 _SUBJECT_PATTERN = re.compile(
     r"(?P<before>(?:the alert \S+ for |the outage of |requests to )?)(?P<subject>\S+)"
-    r"(?P<after> (?:became unavailable|fired|was resolved|ended|began to fail|succeeded again))"
+    r"(?P<after> (?:became unavailable|fired|was resolved|ended|began to fail|began to recover|succeeded again))"
 )
 
 
@@ -126,9 +128,12 @@ def _choose_entries(entries: Sequence[Milestone], response: Response, facts: Rep
         if moment
     }
     origins = [entry for label in ("Cause", "Trigger", "Onset") for entry in by_label[label][:1]]
+    turns = pairwise(entry for entry in entries if entry.label in (IMPACT, RECOVERY))
+    relapses = [pair for pair in turns if (pair[0].label, pair[1].label) == (RECOVERY, IMPACT)][:MAX_RELAPSES]
     major = [
         *(by_label[IMPACT] or by_label[REPLICA])[:1],
         *(by_label[GAP] or by_label[RECOVERY] or by_label[REPLICA])[-1:],
+        *chain.from_iterable(relapses),
         *(by_label[STATED][:MIN_ENTRIES] or origins),
         *(entry for entry in entries if (entry.time, entry.label, entry.evidence) in moments),
         *by_label[STATED][-1:],
@@ -139,7 +144,7 @@ def _choose_entries(entries: Sequence[Milestone], response: Response, facts: Rep
     )
     major += [note for group in (own, imported) if len(group) <= MAX_NOTES for note in group]
     major = list(dict.fromkeys([*major, *by_label[STATED], *by_label[IMPACT], *by_label[RECOVERY]]))[
-        :MAX_ENTRIES
+        : MAX_ENTRIES + 2 * len(relapses)
     ]
     by_label.pop("Alert", None)  # That an alert was resolved adds little to the recovery.
     by_label[DETECTION] = by_label[DETECTION][:1]

@@ -10,6 +10,7 @@ from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.detect.formatting import join_names
 from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding
 from meshlab.incident.impact.service import Impact
+from meshlab.incident.impact.spans import Span
 from meshlab.incident.rank.scenario import FindingScenario
 from meshlab.incident.rank.stated import describe_together
 from meshlab.incident.record import Incident
@@ -45,6 +46,7 @@ _ENDINGS = {
     "load": "the load on {} returns to normal",
     "slow": "the slowdown of {} ends",
     "errors": "the errors of {} stop",
+    "halt": "the {} blockchain resumes",
     "partition": "the partition heals",
 }
 """How a stated fault of each kind ends."""
@@ -75,7 +77,8 @@ def list_milestones(incident: Incident, summary: Summary, impacts: Sequence[Impa
 
 
 def list_stated_milestones(setup: FindingScenario) -> Iterator[Milestone]:
-    """Yield the start of each stated fault, and its end if that was stated."""
+    """Yield the start of each stated fault, and its stated end unless the next fault of its target begins then."""
+    starts = {(fault.at, format_target(fault)) for fault in setup.scenario.faults if fault.targets}
     simultaneous = group_by(setup.scenario.faults, lambda fault: (fault.at, fault.lasts))
     for faults in simultaneous.values():
         first = faults[0]
@@ -83,10 +86,11 @@ def list_stated_milestones(setup: FindingScenario) -> Iterator[Milestone]:
         yield Milestone(
             round(setup.zero + first.at, 3), STATED, describe_together(faults), stored_text=stored
         )
-        if 0 < first.lasts < math.inf:
+        ended = [one for one in faults if not one.targets or (one.until, format_target(one)) not in starts]
+        if ended and 0 < first.lasts < math.inf:
             stored = "end of the fault" + (f": {stored}" if len(simultaneous) > 1 else "")
             yield Milestone(
-                round(setup.zero + first.until, 3), STATED, _describe_end(faults), stored_text=stored
+                round(setup.zero + first.until, 3), STATED, _describe_end(ended), stored_text=stored
             )
 
 
@@ -282,30 +286,39 @@ def _list_replica_milestones(summary: Summary) -> Iterator[Milestone]:
             yield Milestone(recovery.start, REPLICA, text, recovery.evidence)
 
 
-def _list_outage_milestones(impact: Impact) -> Iterator[Milestone]:
-    """Yield both ends of a service's outage, and of the failures before and after it."""
+def _list_ends(impact: Impact, failures: Sequence[Span]) -> Iterator[Milestone]:
+    """Yield both ends of one outage, and of the partial failures before and after it."""
     name = impact.service
-    began, ended = f"requests to {name} began to fail", f"requests to {name} succeeded again"
-    dated = [outage for outage in impact.periods if outage.is_dated]
-    if dated and not impact.dependency:
-        first, last = dated[0], dated[-1]
+    down = [span for span in failures if not span.state.serving]
+    start, end = failures[0], failures[-1]
+    # Samples at the edges of an outage fail in part, and are no events of their own.
+    margin_s = 2 * impact.resolution_s
+    has_tail = not down or end.end > down[-1].end + margin_s
+    if down and not impact.dependency:
+        first, last = down[0], down[-1]
         text = f"{name} began to give stale answers" if first.is_stale else f"{name} became unavailable"
         yield Milestone(first.start, IMPACT, text, first.proof[:1], first.margin_s, first.margin_s)
         if last.has_ended:
-            text = f"{name} gave current answers again" if last.is_stale else f"the outage of {name} ended"
+            text = f"{name} began to recover" if has_tail else f"the outage of {name} ended"
+            text = f"{name} gave current answers again" if last.is_stale else text
             yield Milestone(last.end, RECOVERY, text, last.proof[-1:], last.margin_s, last.margin_s)
-    partial = [span for span in impact.failures if span.state.serving and span.is_dated]
-    # Samples at the edges of an outage fail in part, and are no events of their own.
-    margin_s = 2 * impact.resolution_s
-    if partial and (not dated or partial[0].start < dated[0].start - margin_s):
-        yield Milestone(partial[0].start, IMPACT, began, partial[0].proof[:1])
-    if partial and partial[-1].has_ended and (not dated or partial[-1].end > dated[-1].end + margin_s):
-        yield Milestone(partial[-1].end, RECOVERY, ended, partial[-1].proof[-1:])
+    if not down or start.start < down[0].start - margin_s:
+        yield Milestone(start.start, IMPACT, f"requests to {name} began to fail", start.proof[:1])
+    if has_tail and end.has_ended:
+        yield Milestone(end.end, RECOVERY, f"requests to {name} succeeded again", end.proof[-1:])
+
+
+def _list_outage_milestones(impact: Impact) -> Iterator[Milestone]:
+    """Yield both ends of each outage of a service, and of the failures that its clients logged."""
+    name = impact.service
+    for outage in impact.outages:
+        yield from _list_ends(impact, outage)
     if impact.requests and impact.failures and impact.is_end_unknown:
         text = f"the last evidence that {name} failed requests; the end is unknown"
         yield Milestone(impact.failures[-1].end, GAP, text, impact.failures[-1].proof[-1:])
     if failures := impact.client_failures:
         earliest = min(failures, key=lambda failure: failure.start)
+        began = f"requests to {name} began to fail"
         yield Milestone(seconds(earliest.start), IMPACT, began, tuple(earliest.proof[:1]))
         if not impact.is_end_unknown:
             latest = max(failures, key=lambda failure: failure.end)
