@@ -179,7 +179,7 @@ def measure_series(count: int) -> tuple[float, float]:
         seconds, peak, output = run(
             [sys.executable, "-m", "meshlab", "triage", "series.json", "--json"], Path(directory)
         )
-    if [cause["components"] for cause in json.loads(output)["causes"]] != [["app-0"]]:
+    if [finding["component"] for finding in json.loads(output)["findings"]] != ["app-0"]:
         raise SystemExit(f"{count} series: triage did not name only the leaking pod")
     return seconds, peak
 
