@@ -75,7 +75,6 @@ NEEDS = {
     "a network namespace": "enable unprivileged user namespaces",
     "a loop device": "root on Linux, with e2fsprogs",
     "a disk that takes time": "use a disk with measurable fsync latency",
-    "real incidents": "MESHLAB_REAL=DIR",
     "free addresses": "stop the other emulator: meshlab emulate down",
 }
 """An installation hint for each dependency."""
@@ -85,7 +84,6 @@ SHARED_DATA = Path(os.environ.get("MESHLAB_TEST_DATA") or Path(__file__).parents
 
 MISSING_IN_CI = {
     "shared data": "it is not distributed with meshlab",
-    "real incidents": "they are recordings of a fault campaign, which are not distributed",
     "a real Omni": "it needs an account, and machines to wipe",
     "a later talosctl": "conda-forge has only 1.12",
     "omnictl": "it is published only as a download",

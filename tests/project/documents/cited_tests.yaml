@@ -404,9 +404,6 @@ conformance-live.md:
   Prometheus' /api/v1/query_range:
   - test_range_query_parameters_are_formatted
   - test_real_prometheus_identifies_killed_member
-  Latency histograms:
-  - test_member_with_high_peer_rtt_is_identified
-  - test_slow_paths_are_attributed_to_common_endpoint
   fakes that check option names:
   - test_manifest_commands_are_valid
   - test_real_bring_up_ends_with_chains_syncing

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from html import escape
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import ipywidgets as widgets
 
@@ -147,13 +147,23 @@ class DesignEditor[DesignT: Design](Panel):
             self._history.pop()
             self._load_revision()
 
-    def set_sliders(self, **settings: Any) -> None:
+    def set_sliders(
+        self,
+        *,
+        growth: float | None = None,
+        traffic: float | None = None,
+        distance: float | None = None,
+        workers: int | None = None,
+        months: int | None = None,
+    ) -> None:
         """Change the experiment, but not the design.
 
         `traffic`, `growth` and `distance` multiply the demand on the chains, the growth rates and the delay between
         sites. `workers` counts extra workers, and `months` is the planning horizon.
         """
-        self.what_if.set_sliders(**settings)
+        self.what_if.set_sliders(
+            growth=growth, traffic=traffic, distance=distance, workers=workers, months=months
+        )
 
     @synchronized
     def adopt(self) -> None:

@@ -109,8 +109,18 @@ class WhatIfPanel(Panel):
         self._refresh()
 
     @synchronized
-    def set_sliders(self, *, months: int | None = None, **settings: float) -> None:
+    def set_sliders(
+        self,
+        *,
+        growth: float | None = None,
+        traffic: float | None = None,
+        distance: float | None = None,
+        workers: int | None = None,
+        months: int | None = None,
+    ) -> None:
         """Set the planning horizon, or any field of `Change`, and update the results."""
+        given = {"growth": growth, "traffic": traffic, "distance": distance, "workers": workers}
+        settings = {name: value for name, value in given.items() if value is not None}
         self.change = replace(self.change, **settings)  # type: ignore[arg-type]
         self.months = months or self.months
         self._refresh()
