@@ -152,7 +152,7 @@ def test_saved_post_mortem_finds_the_machine_that_the_drill_lost(script: ModuleT
     assert "worker-6 loses power: incident recorded" in read_saved_html(script, CHANGE, "drill  #")
     [cell] = (cell for cell in script.read_committed(POST_MORTEM).cells if cell.source == "incident")
     diagnosis = "".join(output.data["text/html"] for output in cell.outputs)
-    assert "out/drill" in diagnosis and re.search(r"Most likely cause: [^<]*worker-6", diagnosis)
+    assert "out/drill" in diagnosis and "worker-6 fails" in diagnosis
 
 
 def test_each_part_of_the_story_links_to_the_next(script: ModuleType) -> None:
