@@ -3,7 +3,7 @@
 #
 # This notebook changes the emulated cluster, so [bring it up](06-bring-it-up.ipynb) first. Nothing happens
 # until you approve it. For a real cluster, bind and plan as in the bring-up, and leave out the drill.
-# You can run all cells again at any moment, also after a kernel restart. Nothing is done twice.
+# You can run all cells again at any moment, even after a kernel restart.
 
 # %% tags=["varies"]
 import meshlab

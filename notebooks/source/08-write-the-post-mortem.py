@@ -148,7 +148,7 @@ incident.report("../out/post-mortem.html", designs)
 # ## Was the prediction right?
 
 # %% tags=["varies"]
-print(incident.replay().conclusion)
+incident.replay().conclusion
 
 # %% [markdown]
 # If the two shares are close, you can trust the model with faults of this kind that you have not tried.

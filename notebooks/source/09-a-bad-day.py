@@ -2,12 +2,8 @@
 # # A bad day: how do I replace a dead worker?
 #
 # A worker of the emulated cluster dies for good, and you replace it. [Bring the cluster up](06-bring-it-up.ipynb)
-# first.
-#
-# The red button cuts the power of the last node. For a real cluster, bind as in the bring-up, name the dead machine,
-# and leave out the lines with `drill`.
-#
-# You can run all cells again at any moment, also after a kernel restart. Nothing is done twice.
+# first. The red button cuts the power of the last node. You can run all cells again at any moment, even after a
+# kernel restart.
 
 # %% tags=["varies"]
 import meshlab
@@ -25,7 +21,7 @@ live.status()
 
 # %% [markdown]
 # A degraded service still serves, so you have time to do this in order. One that is down stays so until the new server
-# has its data.
+# has its data. For a real cluster, bind as in the bring-up, name the dead machine, and leave out the lines with `drill`.
 #
 # ## Ask for advice
 

@@ -22,6 +22,15 @@ class Sheet(pd.DataFrame):
         return html_table("dataframe", "", headings, rows, live=False)
 
 
+class Paragraph(str):
+    """A string that a notebook shows as text, without quotes."""
+
+    __slots__ = ()
+
+    def _repr_html_(self) -> str:
+        return f"<p>{render_message(self)}</p>"
+
+
 class Prose:
     """Text shown as a bullet list in notebooks and as plain lines elsewhere. Indented lines are nested items."""
 

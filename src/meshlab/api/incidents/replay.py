@@ -21,6 +21,7 @@ from meshlab.incident.report.failed_shares import describe_failed_shares, list_f
 from meshlab.incident.report.runs import count_unserved
 from meshlab.model import InputError, Topology
 from meshlab.model.topology import UnknownComponent
+from meshlab.views.tables import Paragraph
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -44,7 +45,7 @@ class IncidentReplay(Result):
     @property
     def conclusion(self) -> str:
         """One sentence with the share of each chain's requests that fails in the replay, and the measured share."""
-        return describe_failed_shares(list_failed_shares(self._comparison))
+        return Paragraph(describe_failed_shares(list_failed_shares(self._comparison)))
 
     @property
     def _answer(self) -> str:
