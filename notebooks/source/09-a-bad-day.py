@@ -21,7 +21,8 @@ live.status()
 
 # %% [markdown]
 # A degraded service still serves, so you have time to do this in order. One that is down stays so until the new server
-# has its data. For a real cluster, bind as in the bring-up, name the dead machine, and leave out the lines with `drill`.
+# has its data. For a real cluster, bind as in the bring-up, name the dead machine, and leave out the lines
+# with `drill`.
 #
 # ## Ask for advice
 
