@@ -82,7 +82,7 @@ crash-matrix: $(TEST_READY)
 test-long: $(TEST_READY)
 	@$(PYTEST) -m "long or (nightly and not vendor)"
 
-# Tests on real kubelets (docs/contributing.md). They need root, and download their programs into build/cluster.
+# Tests on real kubelets (contributing/guide.md). They need root, and download their programs into build/cluster.
 # Each worker starts a cluster. They run apart from the other tests, because a worker moves into its cluster's network.
 CLUSTER_WHICH ?= not nightly
 test-cluster: $(TEST_READY)

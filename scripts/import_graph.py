@@ -1,7 +1,7 @@
-"""Draw the package import graph (docs/images/import-graph.png) and detect import cycles.
+"""Draw the package import graph (contributing/import-graph.png) and detect import cycles.
 
 ``--check`` draws nothing. It exits with 1 on a cycle, including type-only imports, or if the diagram's text
-version (docs/import-graph.txt) is outdated.
+version (contributing/import-graph.txt) is outdated.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 SOURCE = ROOT / "src"
 PACKAGE = "meshlab"
-TEXT = ROOT / "docs" / "import-graph.txt"
-PICTURE = ROOT / "docs" / "images" / "import-graph.png"
+TEXT = ROOT / "contributing" / "import-graph.txt"
+PICTURE = ROOT / "contributing" / "import-graph.png"
 EXCLUDED_FOLDERS = ("_generated", "proto")
 """The Talos and Omni protobuf definitions, and the code generated from them."""
 

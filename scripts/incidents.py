@@ -1,4 +1,4 @@
-"""Generate `docs/published-incidents.md`, which compares published incidents with their simulations.
+"""Generate `contributing/published-incidents.md`, which compares published incidents with their simulations.
 
 python scripts/incidents.py            # write the page
 python scripts/incidents.py --check    # exit with 1 if it is outdated
@@ -17,7 +17,7 @@ from literature.incidents import PublishedIncident, ReportedEffect, load_inciden
 from meshlab.base.units import humanize_duration
 from meshlab.model.spec import reference
 
-PAGE = Path(__file__).parents[1] / "docs" / "published-incidents.md"
+PAGE = Path(__file__).parents[1] / "contributing" / "published-incidents.md"
 INTRODUCTION = """# Published incidents
 
 Each incident is simulated on the reference cluster. **The fault and its duration are inputs** taken from the source, so

@@ -1,4 +1,4 @@
-"""Compare published Raft results with the simulator, for the tables in docs/validation.md.
+"""Compare published Raft results with the simulator, for the tables in contributing/validation.md.
 
 python scripts/published.py               # takes a few minutes
 python scripts/published.py --count 20    # elections per row

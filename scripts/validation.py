@@ -1,4 +1,4 @@
-"""Generate docs/validation.md and its CSV file from the result files, or rerun their simulations.
+"""Generate contributing/validation.md and its CSV file from the result files, or rerun their simulations.
 
     python scripts/validation.py write            # write both from data/validation/*.json
     python scripts/validation.py check            # exit with 1 if the page is outdated
@@ -29,7 +29,7 @@ from meshlab.validation.tables import PROPORTION_TITLES, TITLES
 
 ROOT = Path(__file__).resolve().parent.parent
 DATA = ROOT / "data" / "validation"
-PAGE = ROOT / "docs" / "validation.md"
+PAGE = ROOT / "contributing" / "validation.md"
 TABLE = PAGE.with_suffix(".csv")
 PROSE = DATA / "prose.md"
 COLUMNS = (
@@ -179,7 +179,7 @@ def main() -> int:
         for path, text in render_files().items():
             path.write_text(text)
     elif any(not path.exists() or path.read_text() != text for path, text in render_files().items()):
-        print("docs/validation.md is outdated: python scripts/validation.py write")
+        print("contributing/validation.md is outdated: python scripts/validation.py write")
         return 1
     return 0
 

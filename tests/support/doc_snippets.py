@@ -13,7 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-DOCUMENTS = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
+DOCUMENTS = (
+    ROOT / "README.md",
+    *sorted((ROOT / "docs").rglob("*.md")),
+    *sorted((ROOT / "contributing").glob("*.md")),
+)
 OPERATORS = ("&&", "||", ";", ";;", "|", "&", "(", ")")
 REDIRECTS = (">", "<")
 MAKE_OPTIONS = (

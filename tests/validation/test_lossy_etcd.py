@@ -1,4 +1,4 @@
-"""Compare the simulator with three real etcd members under packet loss. docs/validation.md has the results."""
+"""Compare the simulator with three real etcd members under packet loss. contributing/validation.md has the results."""
 
 from __future__ import annotations
 

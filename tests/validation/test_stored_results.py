@@ -1,4 +1,4 @@
-"""The committed validation results must be complete and match docs/validation.md."""
+"""The committed validation results must be complete and match contributing/validation.md."""
 
 from __future__ import annotations
 

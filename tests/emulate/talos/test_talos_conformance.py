@@ -1,4 +1,4 @@
-"""Talos behaviours that a more lenient emulator would hide. Each is listed in docs/conformance-live.md."""
+"""Talos behaviours that a more lenient emulator would hide. Each is listed in VENDOR.md."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-# The tests behind the manual's claims: by page, then by the first words of a table row or by words of a sentence.
-conformance-live.md:
+# The tests behind the documents' claims: by page, then by the first words of a table row or by words of a sentence.
+# VENDOR.md stands for all files of that name in tests/.
+VENDOR.md:
   is stricter than moto:
   - test_emulator_is_stricter_than_moto
   not the official container images:
@@ -490,7 +491,7 @@ threat-model.md:
   - test_pod_cannot_inject_python_code
   - test_emulator_runs_only_the_unmodified_script
   - test_unsafe_settings_are_rejected
-accuracy.md:
+guide.md:
   sample of AWS steps:
   - test_killed_runner_leaves_no_orphan_or_duplicate
   every kill point of a bring-up and destroy:

@@ -1,4 +1,4 @@
-"""Register and run the extension examples in docs/contributing.md."""
+"""Register and run the extension examples in contributing/guide.md."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from meshlab.simulate.scenario import file as scenario_file
 from meshlab.simulate.scenario.kinds import table as kinds
 
 ROOT = Path(__file__).parents[3]
-TEXT = (ROOT / "docs" / "contributing.md").read_text(encoding="utf-8")
+TEXT = (ROOT / "contributing" / "guide.md").read_text(encoding="utf-8")
 
 
 def execute_blocks(heading: str) -> list[dict[str, Any]]:

@@ -12,7 +12,7 @@ from support.doc_snippets import CodeBlock, find_block, find_blocks
 
 pytestmark = pytest.mark.long
 # By test_contributing.py, test_user_rules.py and test_vault_stays_up.py.
-TESTED_ELSEWHERE = ("docs/contributing.md", "docs/faults.md", "docs/vault.md")
+TESTED_ELSEWHERE = ("contributing/guide.md", "docs/faults.md", "docs/vault.md")
 BLOCKS = [block for block in find_blocks("yaml") if block.document not in TESTED_ELSEWHERE]
 
 

@@ -1,6 +1,6 @@
 """Replay etcd-io/raft's published traces and compare the output of every directive.
 
-``REWRITE_CONFORMANCE=1 pytest tests/simulate/raft/test_conformance.py`` regenerates docs/conformance.md.
+``REWRITE_CONFORMANCE=1 pytest tests/simulate/raft/test_conformance.py`` regenerates contributing/conformance.md.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from support.needs import SHARED_DATA, format_skip_reason
 
 ROOT = Path(__file__).parents[3]
 TRACES = SHARED_DATA / "etcd-raft-traces"
-PAGE = ROOT / "docs/conformance.md"
+PAGE = ROOT / "contributing/conformance.md"
 FILES = sorted(TRACES.rglob("*.txt"))
 requires_traces = pytest.mark.skipif(not FILES, reason=format_skip_reason("shared data", "etcd-raft-traces"))
 

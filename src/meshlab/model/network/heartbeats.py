@@ -5,7 +5,8 @@ retransmits it after 1, 2, 4, ... timeouts of 0.2 s, and a retransmission needs 
 cuts this backoff short by reconnecting. A *stall* is a wait that, with the round trip, exceeds the protocol's timeout.
 
 A path is *broken* for a protocol if it is stalled for most of the time. Every analysis then treats it as cut. Shorter
-shares are intermittent stalls, which only the simulator has. docs/validation.md compares the shares with real etcd.
+shares are intermittent stalls, which only the simulator has. contributing/validation.md compares the shares with
+real etcd.
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@ A health check must fail for a replica that hangs, but not for a busy one, at wh
 the callers'. So a check goes through this HAProxy, which makes a new connection to the node port. If the request then
 times out, HAProxy answers 200 itself, provided that the replica has answered any caller meanwhile.
 
-The request model assumes the behaviour of this configuration. `docs/conformance-live.md` lists what it relies on.
+The request model assumes the behaviour of this configuration. `tests/validation/VENDOR.md` lists what it relies on.
 """
 
 from __future__ import annotations

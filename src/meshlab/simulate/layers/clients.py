@@ -6,8 +6,8 @@ A Raft group may elect a new leader in 1.3 s while a request in flight to the ol
   Once the member has detected the loss, writes wait for the next leader. A write in flight counts as lost even if a
   quorum had persisted it.
 - Over its quota, etcd rejects writes immediately and still serves reads, including linearizable ones.
-- A leader change aborts a pending linearizable read (ReadIndex), which is retried immediately (docs/validation.md).
-  Serializable reads need no leader and see no outage.
+- A leader change aborts a pending linearizable read (ReadIndex), which is retried immediately
+  (contributing/validation.md). Serializable reads need no leader and see no outage.
 - A connection to an unresponsive machine closes at KubePrism's TCP user timeout (30 s) or client-go's ping timeout
   (30 + 15 s after the last frame), whichever comes first.
 - An API server that exits closes its connections, so clients fail over immediately. If it hangs on a running

@@ -499,7 +499,7 @@ class _TunnelSimulation:
         """Draw the seconds until the handshake that reconnects the pair.
 
         If ``just_discovered``, a rebooted machine has just fetched its peers and does not wait for a retry. If
-        ``both_blocked``, both sides are retrying and the earlier attempt counts (docs/validation.md). If
+        ``both_blocked``, both sides are retrying and the earlier attempt counts (contributing/validation.md). If
         ``endpoint_rotated``, Talos has marked the peer down and is trying its other endpoints.
         """
         timers = self.timers

@@ -17,7 +17,7 @@ def build_stall_track(paused: Track[bool], stalled: Track[bool]) -> Track[bool]:
     """Return when an etcd member is inactive because it is paused or its disk is stalled.
 
     etcd writes in the same loop that ticks and sends (server/etcdserver/raft.go), so a leader with a stalled
-    disk is replaced. This was validated against real etcd (docs/validation.md, disk-stall).
+    disk is replaced. This was validated against real etcd (contributing/validation.md, disk-stall).
     """
     return union_tracks(paused, stalled)
 

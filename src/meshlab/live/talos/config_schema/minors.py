@@ -1,6 +1,6 @@
 """Differences between the Talos minor versions that meshlab can provision.
 
-`docs/talos-versions.md` explains how to add the next version.
+`contributing/guide.md` explains how to add the next version.
 """
 
 from __future__ import annotations
