@@ -40,39 +40,44 @@ nav:
       - 7. Change it while it serves: 07-change-it.md
       - 8. Write the post-mortem: 08-write-the-post-mortem.md
       - 9. Replace a dead worker: 09-a-bad-day.md
-  - Model a cluster:
+      - How accurate is the simulator?: appendix-model-validation.md
+  - Describe a cluster:
       - python.md
+      - reference/import.md
       - bind.md
       - diagram.md
+      - multi-site.md
       - dependencies.md
       - platform.md
-  - Plan capacity:
+  - Choose a design:
       - capacity-planning.md
-      - multi-site.md
       - hosting.md
-      - latency.md
       - requests.md
       - proxy.md
+      - latency.md
       - maintenance.md
-  - Bring up a cluster:
+      - software-faults.md
+      - common-causes.md
+      - reference/check.md
+  - Bring it up:
       - first-bring-up.md
       - bring-up.md
       - gitops.md
       - deploy.md
-      - chains.md
-      - forks.md
-      - facts.md
-      - software-faults.md
-      - common-causes.md
-      - vault.md
-      - monitoring.md
-      - team.md
       - patches.md
       - existing-vpc.md
       - talos-versions.md
+  - Operate it:
+      - chains.md
+      - forks.md
+      - facts.md
       - operations.md
       - guards.md
-  - Diagnose an incident:
+      - reference/backups.md
+      - vault.md
+      - monitoring.md
+      - team.md
+  - Write the post-mortem:
       - triage.md
       - changes.md
       - post-mortem.md
@@ -84,37 +89,24 @@ nav:
       - reference/spec.md
       - reference/scenario.md
       - reference/target.md
-      - reference/import.md
       - reference/snapshot.md
-      - reference/check.md
-      - reference/plugins.md
       - reference/json.md
       - reference/models.md
       - reference/capacity.md
-      - reference/drains.md
       - reference/chains.md
       - reference/network.md
-      - reference/backups.md
-      - reference/clients.md
       - reference/provisioning.md
-      - reference/diagnosis.md
-      - reference/emulator.md
       - reference/auto-unseal.md
+      - reference/emulator.md
+      - reference/diagnosis.md
+      - reference/plugins.md
       - faults.md
-  - Evidence:
-      - accuracy.md
+  - Trust:
       - conformance-live.md
-      - data-sources.md
-  - Project:
-      - changelog.md
-      - compatibility.md
+      - accuracy.md
       - threat-model.md
       - security.md
-      - architecture.md
-      - contributing.md
-  - Specialist features:
-      - specialist.md
-      - How accurate is the simulator?: appendix-model-validation.md
-      - validation.md
-      - conformance.md
-      - published-incidents.md
+      - data-sources.md
+  - Upgrade:
+      - changelog.md
+      - compatibility.md
