@@ -2,7 +2,7 @@
 # # How do I change it while it serves?
 #
 # This notebook changes the emulated cluster, so [bring it up](06-bring-it-up.ipynb) first. Nothing happens
-# until you approve it. For a real cluster, bind and plan as in the bring-up, and leave out the drill.
+# until you approve it. For a real cluster, bind as in the bring-up, and leave out the lines with `drill`.
 # You can run all cells again at any moment, even after a kernel restart.
 
 # %% tags=["varies"]
