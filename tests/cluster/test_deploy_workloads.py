@@ -63,7 +63,7 @@ def test_installed_notebook_deploys_vault_across_a_kernel_restart(real_cluster, 
             lab.run_all(tab)
             assert "Next step" in "".join(lab.get_tracebacks(tab))
             panel = PlanPanel(tab)
-            assert panel.approve_and_step() == "kubernetes/storage-class"
+            assert panel.approve_and_step() == "kubernetes/vault-namespace"
             assert panel.run_to("kubernetes/vault-statefulset") == "kubernetes/vault-pods"
             completed = panel.count_completed()
 
