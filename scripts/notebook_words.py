@@ -22,8 +22,7 @@ from typing import Any
 
 NOTEBOOKS = Path(__file__).resolve().parent.parent / "notebooks"
 MAX_MEDIAN_WORDS = 60
-MAX_WORDS = 320
-"""The longest output is the plan of a bring-up, which names every machine and disk that its approval covers."""
+MAX_WORDS = 300
 _TAGS_WITHOUT_PROSE = frozenset({"script", "style", "svg", "template"})
 _INLINE_TAGS = frozenset({"a", "b", "code", "em", "i", "mark", "span", "strong", "sub", "sup"})
 _VOID_TAGS = frozenset({"br", "col", "hr", "img", "input", "link", "meta", "wbr"})

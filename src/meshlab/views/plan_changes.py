@@ -28,9 +28,7 @@ def render_changes(plan: Plan, spec_edits: SpecEdits, notes: Sequence[str] = ())
     html += Prose(map(sanitize_text, summary))._repr_html_()
     text = escape("\n".join(map(sanitize_text, format_plan_changes(plan, spec_edits))))
     style = "white-space: pre-wrap; overflow-wrap: anywhere; font: 12px/1.35 monospace"
-    html += (
-        f'<details><summary>The changes to each resource</summary><pre style="{style}">{text}</pre></details>'
-    )
+    html += f'<details><summary>Changes by resource</summary><pre style="{style}">{text}</pre></details>'
     return f'<div class="meshlab-changes">{html}</div>'
 
 

@@ -288,8 +288,9 @@ def test_irreversible_prompts_name_the_disks_that_are_wiped() -> None:
         preview(plan, step, irreversible=True),
         render_step_preview(plan, step, StepImpacts(plan, BASE.topology), BASE.topology),
         " ".join(describe_next_step(plan, completed)),
-        "\n".join(format_changes(plan)),
     ]
+    workers = ", ".join(worker.name for worker in BASE.topology.workers)
+    assert f"Erases /dev/sda on {workers}." in " ".join(" ".join(format_changes(plan)).split())
     for prompt in prompts:
         assert all(f"/dev/sda on {worker.name}" in prompt for worker in BASE.topology.workers)
         assert "disk on master-1" not in prompt  # An instance boots an installed image.

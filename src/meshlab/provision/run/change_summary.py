@@ -130,9 +130,18 @@ def format_effects(changes: Sequence[Change], *, show_all: bool = False) -> list
     for action, verb in _EFFECT_VERBS.items():
         selected = [change for change in changes if change.action == action and change not in last_copies]
         for condition in dict.fromkeys(change.after for change in selected):
-            names = dict.fromkeys(_name_affected(change) for change in selected if change.after == condition)
-            lines.append(f"{verb} {_join(list(names), show_all)}{f', {condition}' if condition else ''}.")
+            affected = _list_affected([change for change in selected if change.after == condition], show_all)
+            lines.append(f"{verb} {affected}, {condition}." if condition else f"{verb} {affected}.")
     return [*lines, *(f"This erases {change.component}." for change in last_copies)]
+
+
+def _list_affected(changes: Sequence[Change], show_all: bool) -> str:
+    """Name what some changes affect. If that is one disk on several machines, the disk is named once."""
+    names = list(dict.fromkeys(map(_name_affected, changes)))
+    disk, on, _ = names[0].partition(" on ")
+    if disk.startswith("/dev/") and all(name.startswith(disk + on) for name in names):
+        return disk + on + _join([name.removeprefix(disk + on) for name in names], show_all)
+    return _join(names, show_all)
 
 
 def _name_affected(change: Change) -> str:
