@@ -53,19 +53,23 @@ def _describe_design(tables: DesignTables, design: ScoredDesign) -> dict[str, An
     worst_service, worst_minutes = tables.find_worst_service(design)
     voters = variants.voters.get(design.name) if variants else None
     latencies = tables.measurer.measure_latencies(running)
+    choices = variants.choices[design.name] if variants else {"chains": "; ".join(design.changes)}
+    availability = {
+        name: {"availability": 1 - share, "downtime_min_per_year": share * MINUTES_PER_YEAR}
+        for name, share in search.scorer.measure_downtimes(running).items()
+    }
+    months_left = {f"p{percent}": time_left.quantile(percent / 100) for percent in (10, 50, 90)}
+    rejection = asdict(design.violations[0]) if design.violations else None
     return {
         "name": design.name,
-        "choices": variants.choices[design.name] if variants else {"chains": "; ".join(design.changes)},
-        "availability": {
-            name: {"availability": 1 - share, "downtime_min_per_year": share * MINUTES_PER_YEAR}
-            for name, share in search.scorer.measure_downtimes(running).items()
-        },
+        "choices": choices,
+        "availability": availability,
         "worst_service": worst_service,
         "downtime_min_per_year": worst_minutes,
         "failed_request_fraction": design.failed_fraction,
         "latency_p99_s": {kind: _describe_latency(latency) for kind, latency in latencies.items()},
         "exhausted_after_months": {
-            **{f"p{percent}": time_left.quantile(percent / 100) for percent in (10, 50, 90)},
+            **months_left,
             "within_horizon": float((time_left.months <= search.limits.horizon).mean()),
             "first": time_left.resource,
         },
@@ -76,7 +80,7 @@ def _describe_design(tables: DesignTables, design: ScoredDesign) -> dict[str, An
         },
         "without_a_price": design.unpriced,
         "front": tables.is_on_frontier(design),
-        "rejected": asdict(design.violations[0]) if design.violations else None,
+        "rejected": rejection,
         "missed": [violation.constraint for violation in design.violations],
         "voters": voters and voters.to_dict(),
     }

@@ -88,7 +88,9 @@ def search_variants(
     preparation(0, 1, "generating the designs")
     candidates = generate_designs(topology, plan.choices, explicit=bool(stated), fixes=sizing.options)
     sampler = PriceSampler(DEFAULT_SAMPLE_COUNT, measurer.seed, topology=topology)
-    judge = _Judge(topology, scorer, measurer, limits, sizing, sampler)
+    judge = _Judge(
+        today=topology, scorer=scorer, measurer=measurer, limits=limits, sizing=sizing, sampler=sampler
+    )
     varies_voters = "voters" in plan.choices
     steps = StepCounter(len(candidates), progress)
     designs: dict[str, ScoredDesign] = {}
@@ -109,9 +111,22 @@ def search_variants(
     chosen, designs = _choose_checked(designs, refined.name, scorer, list_problems)
     choices = {candidate.name: candidate.choices for candidate in candidates}
     variants = Variants(
-        tuple(designs.values()), choices, sizing, voters, plan.omitted, ignored, refined.refinement
+        designs=tuple(designs.values()),
+        choices=choices,
+        sizing=sizing,
+        voters=voters,
+        omitted_dimensions=plan.omitted,
+        ignored_limits=ignored,
+        refinement=refined.refinement,
     )
-    return _conclude(variants, chosen, designs[refined.name], scorer, limits, measurer.seed)
+    return _conclude(
+        variants=variants,
+        chosen=chosen,
+        baseline=designs[refined.name],
+        scorer=scorer,
+        limits=limits,
+        seed=measurer.seed,
+    )
 
 
 def _require_connected_machines(topology: Topology) -> None:
@@ -127,9 +142,8 @@ def _build_scorer(topology: Topology, limits: Limits, measurer: DesignMeasurer, 
     Without failure rates, a chain has no share of failed requests. The chains then count as services.
     """
     day, platform = measurer.day, topology.platform
-    running = resolve(
-        topology, day
-    ).upgraded.topology  # Workloads that start later count only for N+1 capacity.
+    # Workloads that start later count only for N+1 capacity.
+    running = resolve(topology, day).upgraded.topology
     if service and service not in running.service_names:
         raise UnknownComponent(service, running.service_names, "service")
     chains = list_variable_chains(topology, day)
@@ -138,9 +152,25 @@ def _build_scorer(topology: Topology, limits: Limits, measurer: DesignMeasurer, 
         chains = [chain for chain in chains if named.intersection(platform.list_service_members(chain))]
     services = [service] if service else list_distinct_services(running)
     last_day = round(limits.horizon * DAYS_PER_MONTH)
-    scorer = build_scorer(topology, chains, limits, day, last_day, services, measurer)
+    scorer = build_scorer(
+        topology=topology,
+        chains=chains,
+        limits=limits,
+        day=day,
+        last_day=last_day,
+        services=services,
+        measurer=measurer,
+    )
     if any(math.isnan(scorer.score_chain(running, chain).year.failed_fraction) for chain in chains):
-        scorer = build_scorer(topology, (), limits, day, last_day, services, measurer)
+        scorer = build_scorer(
+            topology=topology,
+            chains=(),
+            limits=limits,
+            day=day,
+            last_day=last_day,
+            services=services,
+            measurer=measurer,
+        )
     groups = (group.name for group in topology.users if scorer.weights)
     served = [*measurer.measure_latencies(running), *scorer.weights, *groups]
     if name := next((name for name in scorer.max_p99_s if name not in served), None):
@@ -271,12 +301,12 @@ def _conclude(
     ]
     steps.sort(key=rate_step, reverse=True)
     return Exploration(
-        today,
-        tuple(frontier.values()),
-        recommended,
-        certainty,
-        tuple(steps),
-        scorer,
-        limits,
+        today=today,
+        frontier=tuple(frontier.values()),
+        recommended=recommended,
+        certainty=certainty,
+        steps=tuple(steps),
+        scorer=scorer,
+        limits=limits,
         variants=variants,
     )

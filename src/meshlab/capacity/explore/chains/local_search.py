@@ -203,7 +203,14 @@ class LocalSearch:
         moving_usd = estimate_moving_usd(self._today, design, day, self._scorer.last_day, self._sampler)
         if today and not (self._scorer.has_limits or self._options.keeps_data(layout)):
             moving_usd += _DATA_RISK * today.usd
-        return Trial(layout, usd, moving_usd, score, self._options.count_changes(layout), shortfall)
+        return Trial(
+            layout=layout,
+            usd=usd,
+            moving_usd=moving_usd,
+            score=score,
+            change_count=self._options.count_changes(layout),
+            shortfall=shortfall,
+        )
 
     def _build(self, layout: Layout) -> Topology:
         """Return the cluster with a layout, and without the other chains."""

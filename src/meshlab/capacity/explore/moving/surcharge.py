@@ -1,4 +1,4 @@
-"""What a move adds to the monthly bill by which designs are compared."""
+"""Convert the one-time price of a move into a monthly price, so that it can be added to a design's bill."""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ _MIN_EFFECT = 0.1
 
 
 class Figures(NamedTuple):
-    """What the choice depends on. `failed` is the share of requests that fail.
+    """The figures of one design that `choose` compares. `failed` is the share of requests that fail.
 
     `shortfall` is the sum of the `Shortfall` of the chains and the other services, and `downtime` the sum of these
     services' unavailabilities. A design `is_worse` than today's if any of them is, for any group of users.

@@ -260,7 +260,9 @@ def sample_downtime(
     """Return the `stopped_unavailability` of one service, without its causes."""
     topology = resolve(topology).topology
     formula = structure(topology, only=[service])[service]
-    downtime = _ServiceSolver(topology, {}, 0, None, samples, seed).sample(service, formula, {}, stretch)
+    downtime = _ServiceSolver(
+        topology=topology, overloads={}, top=0, seconds=None, samples=samples, seed=seed
+    ).sample(service, formula, {}, stretch)
     return replace(downtime, events=list_events(formula))
 
 
@@ -278,7 +280,14 @@ class DowntimeSolver:
         names = topology.service_names if services is None else services
         if not names:
             return {}
-        solver = _ServiceSolver(topology, _find_overloads(topology, names), 0, None, 1, SEED)
+        solver = _ServiceSolver(
+            topology=topology,
+            overloads=_find_overloads(topology, names),
+            top=0,
+            seconds=None,
+            samples=1,
+            seed=SEED,
+        )
         formulas = structure(topology, only=names)
         return {name: solver.sample(name, formulas[name], self._results).point for name in names}
 
