@@ -1,7 +1,5 @@
 """The entry point. It handles Ctrl-C without a traceback, even while the CLI is still being imported."""
 
-from __future__ import annotations
-
 import gc
 import os
 import sys

@@ -4,8 +4,6 @@ A package registers its objects in the entry point groups ``meshlab.review_rules
 ``meshlab.log_parsers``, ``meshlab.diagnoses`` and ``meshlab.chain_clients``. See docs/reference/plugins.md.
 """
 
-from __future__ import annotations
-
 from meshlab.base.errors import InputError
 from meshlab.importers.interface import Importer
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec

@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import math
 import os
+from annotationlib import Format
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import date, timedelta
@@ -66,7 +67,7 @@ def explain_method_call_errors(cls: type, *bases: type) -> None:
 
 def _find_wrong_type(function: Callable[..., Any], args: Iterable[Any], kwargs: Mapping[str, Any]) -> str:
     """Describe the first argument that contradicts its annotation, if that lists only `_CHECKED_TYPES`."""
-    signature = inspect.signature(function)
+    signature = inspect.signature(function, annotation_format=Format.STRING)
     values = signature.bind(*args, **kwargs).arguments
     for name, value in values.items():
         parameter = signature.parameters[name]

@@ -1,7 +1,5 @@
 """Exceptions raised by meshlab."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

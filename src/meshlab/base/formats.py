@@ -1,7 +1,5 @@
 """Versions of the formats that meshlab stores. Older versions are read; newer ones are refused."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Garbage collector settings for meshlab's own processes. As a library, meshlab does not change them."""
 
-from __future__ import annotations
-
 import atexit
 import gc
 

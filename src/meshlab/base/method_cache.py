@@ -1,7 +1,5 @@
 """A cache for the calls of one object, which does not keep the object from being pickled."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from typing import Any

@@ -1,7 +1,5 @@
 """A thread-safe cache that computes each value once."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Hashable
 from typing import Any

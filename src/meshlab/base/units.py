@@ -3,8 +3,6 @@
 The base units are seconds, bits per second and bytes.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping

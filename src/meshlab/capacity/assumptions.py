@@ -1,7 +1,5 @@
 """Notes on values that the spec does not state and that were assumed, during an import or for an offer."""
 
-from __future__ import annotations
-
 from meshlab.model import Topology
 from meshlab.review.interface import is_specified, join_names
 

@@ -4,8 +4,6 @@ A figure is computed when it is first read. The slow ones are cached by the inpu
 evaluated once, however many changes are compared with it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The invented inputs of the notebooks, and the note that keeps them from passing for the owner's facts."""
 
-from __future__ import annotations
-
 import tomllib
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Set the measured errors and p99 of each chain against the range that the model predicts for them."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

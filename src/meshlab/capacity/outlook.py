@@ -1,7 +1,5 @@
 """Order the findings of a capacity forecast by their date. The first is the headline of `capacity` and of its panel."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Progress callbacks for long computations in a terminal, notebook or panel."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 Progress = Callable[[int, int, str], None]

@@ -4,8 +4,6 @@ A reference can contain source keys, such as ``A.etcd quota``, which name docume
 can also contain quality tags, such as ``[M]`` for a measured value.
 """
 
-from __future__ import annotations
-
 import re
 
 from meshlab.model.tables.loading import SourceDocument, load_source_documents

@@ -7,8 +7,6 @@ neither an old problem nor an improvement hides a new problem.
 A chain that lacks a past hard fork cannot get worse, so a change is also judged with upgraded clients.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence

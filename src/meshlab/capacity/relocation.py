@@ -5,8 +5,6 @@ else from the reference cluster, and is recorded in its `gaps`: notes of the for
 A place is the name of a site or of a zone. A machine's neighbours are the machines at its new site.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from string import ascii_lowercase

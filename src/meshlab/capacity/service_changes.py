@@ -3,8 +3,6 @@
 Services are compared one by one, so that neither an old problem nor an improvement hides a new problem.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 Exit codes: 0 success; 1 a check failed; 2 invalid input; 3 a live system failed and the run can be resumed.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -4,8 +4,6 @@ Much of `threading` is written in Python. An interrupt between two of its lines 
 release it twice, so that the command hangs or crashes (github.com/python/cpython/issues/118433).
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 import threading

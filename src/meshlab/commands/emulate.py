@@ -1,7 +1,5 @@
 """The `emulate` command group: start, inspect and stop the emulated cluster, and inject faults into it."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from contextvars import ContextVar
 from enum import StrEnum

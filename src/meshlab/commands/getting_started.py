@@ -1,7 +1,5 @@
 """The `demo` and `lab` commands, which run the end-to-end demo and open the notebooks."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

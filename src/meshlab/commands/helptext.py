@@ -1,7 +1,5 @@
 """Typer command classes for the CLI. They hide Python types in ``--help``."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 

@@ -3,8 +3,6 @@
 A refusal or a failure is never 0. With `--strict`, 0 also means that everything was checked and is in order.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Turn system failures, such as a full disk, a denied permission or lack of memory, into user-facing errors."""
 
-from __future__ import annotations
-
 import errno
 import os
 

@@ -5,8 +5,6 @@ Start reading at `lifecycle`, which starts and stops the `supervisor` process. T
 ``embedded``.
 """
 
-from __future__ import annotations
-
 from meshlab.base.environment.extras import require_modules
 
 require_modules("psutil")

@@ -5,8 +5,6 @@ Talos discovery service. They communicate over the fabric, an emulated network o
 addresses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

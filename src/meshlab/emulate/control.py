@@ -1,7 +1,5 @@
 """Client for the supervisor's control API: JSON over loopback HTTP, with a token from the state directory."""
 
-from __future__ import annotations
-
 import json
 import urllib.error
 import urllib.request

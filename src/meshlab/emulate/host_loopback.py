@@ -3,8 +3,6 @@
 Linux accepts all of 127.0.0.0/8. macOS needs an alias for every address other than 127.0.0.1.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import sys

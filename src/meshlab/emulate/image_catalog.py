@@ -5,8 +5,6 @@ minor version. Declare newer or private images in ``MESHLAB_PUBLISHED``, as spac
 references.
 """
 
-from __future__ import annotations
-
 import os
 import re
 

@@ -1,7 +1,5 @@
 """Signing and verification of JSON Web Tokens with an RSA (RS256) or P-256 (ES256) key."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ The cluster runs in a background process, the supervisor, and keeps its files in
 implements ``meshlab emulate up``, ``status`` and ``down``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Validate that a spec can be emulated, before anything is started."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

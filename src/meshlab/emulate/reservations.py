@@ -5,8 +5,6 @@ reserved by a bound UDP socket that the supervisor inherits and never reads. Bin
 ``MESHLAB_STATE``, and ends with the process.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The first emulator of a state root lives in ``embedded``, further ones in ``embedded-2``, ``embedded-3`` and so on.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import logging

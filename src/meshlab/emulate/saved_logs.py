@@ -1,7 +1,5 @@
 """Present the logs of an incident as pod logs, honouring Kubernetes' ``PodLogOptions``."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

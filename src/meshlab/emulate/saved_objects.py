@@ -4,8 +4,6 @@
 comes from, and `actor` is the program that wrote it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterator

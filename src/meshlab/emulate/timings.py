@@ -1,7 +1,5 @@
 """All delays, intervals and timeouts of the Talos and Omni emulators."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, fields
 
 

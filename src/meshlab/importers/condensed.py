@@ -3,8 +3,6 @@
 A gap is a "field: reason" note on a component that records an assumed value. The ``[E]`` tag marks an estimate.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import fields, is_dataclass, replace

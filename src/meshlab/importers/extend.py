@@ -3,8 +3,6 @@
 Assumed or unread values are recorded as gaps: "field: reason" notes on the affected component.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from itertools import chain, count

@@ -1,7 +1,5 @@
 """Find the importable files of a folder, such as a GitOps tree or the output of `kubectl cluster-info dump`."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Recognise files that cannot be imported, and suggest what to do with them."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.importers.snapshot.files.kubectl import HELM_HINT

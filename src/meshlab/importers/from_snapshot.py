@@ -1,7 +1,5 @@
 """Build or update a topology from the snapshot of a running cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A topology as GraphML, for yEd, Gephi, Cytoscape and networkx."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

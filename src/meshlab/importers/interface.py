@@ -1,7 +1,5 @@
 """The importer and exporter interfaces, and the result of an import."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Split a Markdown document into its diagrams (CommonMark code fences) and its prose."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A topology as JSON in networkx' node-link form."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import fields, is_dataclass
 from typing import Any

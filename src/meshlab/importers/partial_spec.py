@@ -4,8 +4,6 @@ Every importer returns a `PartialSpec`. `merge` combines several, and `defaults.
 gap is a "field: reason" note that tells the user about an assumed or conflicting value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property

@@ -3,8 +3,6 @@
 Follows plantuml.com/deployment-diagram, including standard library macros (C4, AWS): ``Node(a, "Master 1")``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Importers from the entry point group ``meshlab.importers``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from types import GenericAlias

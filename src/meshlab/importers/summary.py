@@ -1,7 +1,5 @@
 """Summarize an import for the user: machines found, items skipped and values assumed (gaps)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from meshlab.importers.defaults.components import FROM_REFERENCE

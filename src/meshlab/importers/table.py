@@ -3,8 +3,6 @@
 A gap is a "field: reason" note about a value that an import assumed or could not read.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping, Sequence

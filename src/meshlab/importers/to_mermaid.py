@@ -1,7 +1,5 @@
 """A topology as a Mermaid flowchart that `import_design` reads back."""
 
-from __future__ import annotations
-
 from meshlab.importers.mermaid import Edge, Flowchart, Node, Subgraph, write
 from meshlab.model.components import Machine, MachineGroup, Site
 from meshlab.model.profiles import CHAINS, PROFILES

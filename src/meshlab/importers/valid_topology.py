@@ -3,8 +3,6 @@
 Each replacement is recorded as a gap: a "field: reason" note about an assumed value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Regression cases: incidents with a known cause, ranked again when the rules change."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass

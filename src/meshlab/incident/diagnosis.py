@@ -5,8 +5,6 @@ related failures), each with ranked causes, original log lines and advice. A fin
 recognised, a burst is a run of similar log messages, and a signal is either of them, classified for ranking.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections import Counter

@@ -1,7 +1,5 @@
 """Open logs, a recording or an evidence store as an incident, without modifying the input."""
 
-from __future__ import annotations
-
 import filecmp
 import shutil
 from collections.abc import Sequence

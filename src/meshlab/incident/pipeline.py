@@ -3,8 +3,6 @@
 Each stage reads only the results of earlier ones. The reports are rendered from the folder written here.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Mapping, Sequence

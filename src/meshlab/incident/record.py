@@ -1,7 +1,5 @@
 """The incident and its folder format: samples, logs, rows, timeline, topology and notes."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterable, Mapping

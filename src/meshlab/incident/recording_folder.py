@@ -1,7 +1,5 @@
 """Let a recording start in a folder where an earlier one was killed, without losing that one."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

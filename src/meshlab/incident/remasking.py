@@ -3,8 +3,6 @@
 If the folder has nothing that this release would hide, it is used as it is. Otherwise a copy is analysed again.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import shutil

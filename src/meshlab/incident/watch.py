@@ -1,7 +1,5 @@
 """Record a live cluster: probe it, collect its logs and save both as an incident."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The result of a read-only preflight check, and the check for supported vendor versions."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

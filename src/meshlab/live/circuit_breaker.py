@@ -1,7 +1,5 @@
 """Fail fast on hosts that have already failed to respond during a probe session."""
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from collections.abc import Iterator

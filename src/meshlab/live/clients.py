@@ -3,8 +3,6 @@
 A system with such a client is called bound: meshlab uses that client instead of creating one from a target.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Any, NoReturn

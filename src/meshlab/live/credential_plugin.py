@@ -1,7 +1,5 @@
 """Run the exec credential plugin of a kubeconfig (client.authentication.k8s.io/v1 and v1beta1)."""
 
-from __future__ import annotations
-
 import json
 import math
 import os

@@ -1,7 +1,5 @@
 """The error for a broken network path to a machine."""
 
-from __future__ import annotations
-
 from meshlab.base.errors import LiveError
 
 

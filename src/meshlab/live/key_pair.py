@@ -1,7 +1,5 @@
 """Load a certificate and its private key into OpenSSL without writing the plaintext key to disk."""
 
-from __future__ import annotations
-
 import errno
 import os
 import secrets

@@ -4,8 +4,6 @@ The loader of the `kubernetes` package (37.0) is not used. It takes ``current-co
 the first, ignores impersonation, writes private keys to temporary files and quotes credentials in its errors.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 import ssl

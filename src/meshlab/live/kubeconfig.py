@@ -1,7 +1,5 @@
 """Parse a self-contained kubeconfig, keeping its credentials in memory only."""
 
-from __future__ import annotations
-
 import base64
 import json
 import ssl

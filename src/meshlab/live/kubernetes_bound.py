@@ -4,8 +4,6 @@ Requests go through its connection pool (CA, client certificate, proxy) with its
 token. `call_api` is not used: its signature differs between releases, and it retries writes.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Mapping

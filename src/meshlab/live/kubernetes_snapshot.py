@@ -1,7 +1,5 @@
 """Fill a snapshot from the Kubernetes API. Only reads are sent, and none for Secrets."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable
 from typing import Any

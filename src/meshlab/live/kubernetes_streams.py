@@ -4,8 +4,6 @@ Each message starts with its channel number (subprotocol v4.channel.k8s.io, as i
 ``kubernetes/stream/ws_client.py`` of the official Python client 37.0).
 """
 
-from __future__ import annotations
-
 import json
 import selectors
 import socket

@@ -4,8 +4,6 @@ asyncio's servers do not track a connection between accepting it and calling its
 survives ``close`` or is left to the garbage collector.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

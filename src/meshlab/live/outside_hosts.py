@@ -1,7 +1,5 @@
 """Try a server that a chain client's option names, from this computer."""
 
-from __future__ import annotations
-
 import base64
 import ipaddress
 import re

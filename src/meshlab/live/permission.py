@@ -4,8 +4,6 @@ A process can be suspended and resume after another has taken over its lease. Th
 lease check here, and the clients call it as late as possible.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """Write files that only their owner can read."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import secrets

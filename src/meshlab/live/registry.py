@@ -3,8 +3,6 @@
 It reads manifests and image configurations, never layers. Registries on loopback are contacted over plain HTTP.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import re

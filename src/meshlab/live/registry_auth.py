@@ -1,7 +1,5 @@
 """Container registry credentials: read from a Docker ``config.json``, written as Talos config documents."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """gRPC stubs and handlers made from the message descriptors, so that services need no generated code of their own."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from typing import Any

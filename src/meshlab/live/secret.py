@@ -1,7 +1,5 @@
 """A wrapper that masks a secret value in all output until it is explicitly revealed."""
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable
 from typing import Any, NoReturn

@@ -1,7 +1,5 @@
 """The location of a team's shared state: a prefix in an S3 bucket, and the keys that encrypt it."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

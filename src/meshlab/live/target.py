@@ -4,8 +4,6 @@ A target holds endpoints, access rules and timeouts. It describes either real in
 cluster, which is an emulated cluster that a supervisor process runs on this host's loopback addresses.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import os

@@ -1,7 +1,5 @@
 """Resolve a target by name and complete it from the spec."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Parse and serialize YAML that holds plain data. Tags and anchors are never written."""
 
-from __future__ import annotations
-
 import io
 from contextlib import suppress
 from typing import Any

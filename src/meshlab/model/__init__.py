@@ -4,8 +4,6 @@ Start with `components` and `topology` (a cluster's structure) and `timeline` (i
 writes the YAML spec, `chains` describes chain replicas, and `scheduling` places pods.
 """
 
-from __future__ import annotations
-
 from meshlab.base.distribution import Distribution, Estimate
 from meshlab.base.errors import CheckFailed, InputError, LiveError, MeshlabError, Problem
 from meshlab.model.components import (

@@ -1,7 +1,5 @@
 """Scheduling constraints of a workload: label selectors, taints, affinity, topology spread and disruption budgets."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Locate the data files and pod programs that ship with meshlab, in a wheel or in a checkout."""
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 

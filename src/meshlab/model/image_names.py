@@ -1,7 +1,5 @@
 """Identify a blockchain client, such as Geth or Reth, and its version from the name of its container image."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Protocol

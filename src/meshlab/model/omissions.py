@@ -5,8 +5,6 @@ size or speed of 0 is unknown, so it never triggers a note.
 ``tests/api/test_no_ignored_input.py`` checks that every other number changes the results that it bears on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import combinations

@@ -7,8 +7,6 @@ The kubelet pulls an image that its node lacks. meshlab's manifests set no ``ima
 at every start if the tag is ``latest`` or missing. Other workloads are assumed to have the same default.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from meshlab.base.messages.sanitize import join_truncated

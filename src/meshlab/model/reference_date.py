@@ -1,7 +1,5 @@
 """The reference date of an analysis, to which data sizes are projected."""
 
-from __future__ import annotations
-
 import re
 from datetime import date, timedelta
 

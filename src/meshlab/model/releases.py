@@ -3,8 +3,6 @@
 The user's `facts` do not change them, so that one spec gives the same plan wherever this meshlab reads it.
 """
 
-from __future__ import annotations
-
 from functools import cache
 
 from meshlab.base.environment.package_data import read_bundled_rows

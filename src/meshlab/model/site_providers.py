@@ -1,7 +1,5 @@
 """The providers of sites as failure domains. The failure of a provider is that of all its sites."""
 
-from __future__ import annotations
-
 from meshlab.model.topology import Topology
 
 

@@ -1,7 +1,5 @@
 """The component states shared by predicted, planned, executed and observed timelines."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from meshlab.model.profiles import PROFILES

@@ -1,7 +1,5 @@
 """Cache a value that is derived from a topology for as long as the topology exists."""
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Callable
 

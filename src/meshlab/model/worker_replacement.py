@@ -1,7 +1,5 @@
 """The procedure that replaces a worker, as refusals, advice and the manual give it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from meshlab.base.messages.sanitize import join_names

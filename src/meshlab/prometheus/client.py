@@ -1,7 +1,5 @@
 """The client for Prometheus and compatible servers: Thanos, Mimir and VictoriaMetrics."""
 
-from __future__ import annotations
-
 import base64
 import copy
 import json

@@ -4,8 +4,6 @@ A shared server holds the metrics of several clusters. Combining them would give
 asked to choose one with a label selector.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Collection, Iterable, Mapping

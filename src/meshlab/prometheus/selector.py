@@ -1,7 +1,5 @@
 """PromQL label matchers: parse them, add them to queries, and apply them to saved series."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Find the Kubernetes Services that serve the Prometheus query API."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple

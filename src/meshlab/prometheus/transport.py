@@ -1,7 +1,5 @@
 """HTTP GET for Prometheus queries, with a deadline and a size limit. It needs no optional dependency."""
 
-from __future__ import annotations
-
 import gzip
 import os
 import ssl

@@ -6,8 +6,6 @@ that a condition is not met yet. Something that is down and that the plan does n
 so that the update can go on without its steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace

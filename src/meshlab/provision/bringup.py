@@ -4,8 +4,6 @@ A bring-up creates the cluster or reconciles it with the spec, and a destroy rem
 existing resources as owned, so that later plans may change them.
 """
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 

@@ -8,8 +8,6 @@ A probe returns `Found` (with any differences from the plan), `Absent`, `Unreach
 record of earlier runs.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait

@@ -5,8 +5,6 @@ A machine's `rules` are the inbound traffic that its planned Talos config accept
 ``describe_`` functions only produce notices.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

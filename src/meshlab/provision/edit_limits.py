@@ -3,8 +3,6 @@
 They are found by comparing two specs. `base` is the applied one for a live plan, and the earlier one for `check`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from operator import attrgetter
 

@@ -3,8 +3,6 @@
 Talos reports a disk as blank if it does not know its format. Only the operator can tell whether it is.
 """
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 from meshlab.model import LiveError

@@ -3,8 +3,6 @@
 Only machines on premises are listed. An EC2 instance is identified through its console or its instance ID.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """Boot settings with which bare-metal machines join Omni, before or during a bring-up."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime

@@ -12,8 +12,6 @@ A chain's manifests depend on the objects that it already has, for example throu
 cannot be read, the manifests that depend on them are not compared. Secrets are never requested.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The current state of a cluster, read from its journal and live systems for planning."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass

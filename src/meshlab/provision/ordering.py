@@ -1,7 +1,5 @@
 """Order a bring-up so that nothing is billed until the on-premises machines have passed inspection."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

@@ -8,8 +8,6 @@ Bound clients are credentials that the user supplied (`target.clients`), rather 
 may lead to a foreign cluster: one that this state did not create.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor

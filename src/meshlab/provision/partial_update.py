@@ -12,8 +12,6 @@ Steps are selected by what they need, not by what their probes returned. Kuberne
 to notice a dead machine, and the plan's hash must not change meanwhile.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cache

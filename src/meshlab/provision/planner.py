@@ -1,7 +1,5 @@
 """The shared entry point for building bring-up, destroy, maintenance and recovery plans."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace

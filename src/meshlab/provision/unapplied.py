@@ -1,7 +1,5 @@
 """Settings in the spec that a bring-up does not apply, and the answers of analyses that rely on them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import fields

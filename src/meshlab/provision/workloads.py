@@ -3,8 +3,6 @@
 The steps are those of a bring-up. meshlab owns the objects that it creates, but not the cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Start with `table`, which lists and runs the rules. They are grouped by topic (`
 `interface` defines their types. `upgrade` reviews a planned version upgrade.
 """
 
-from __future__ import annotations
-
 import sys
 from importlib import import_module
 from types import ModuleType

@@ -1,7 +1,5 @@
 """The IP address ranges that a design specifies, with their owners."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Review rules for IP address ranges and the address that etcd advertises."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator
 from itertools import combinations

@@ -5,8 +5,6 @@ model, such as a single voter, is not one. Nor is an error about security, or ab
 A missed fork is the exception: most analyses count it as an outage, and their headlines must say why.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import date
 

@@ -1,7 +1,5 @@
 """Review the network, arguments and files of chain nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.base.errors import InputError

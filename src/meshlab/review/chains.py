@@ -1,7 +1,5 @@
 """Review rules for the replicas and volumes of chain nodes."""
 
-from __future__ import annotations
-
 import math
 import re
 from bisect import bisect_left

@@ -1,7 +1,5 @@
 """Version parsing and the compatibility ranges in `data/versions.csv`."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import lru_cache

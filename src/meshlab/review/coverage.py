@@ -1,7 +1,5 @@
 """Review rules for the parts of a cluster that the review cannot cover."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.model.components import LoadBalancer

@@ -1,7 +1,5 @@
 """The changes to a design that rules attach to their findings. They can be pickled, as findings can."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Review rules for the Kubernetes API endpoint: load balancers, DNS names and virtual IPs."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator
 from urllib.parse import urlsplit

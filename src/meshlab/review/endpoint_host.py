@@ -1,7 +1,5 @@
 """Resolve the host of the Kubernetes API endpoint to a machine or load balancer."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from urllib.parse import urlsplit

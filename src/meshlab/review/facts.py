@@ -1,7 +1,5 @@
 """The review rule for rows of versions, forks and prices that have expired."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Review rules for firewalls: exposed ports, and blocked ports that the cluster needs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import partial

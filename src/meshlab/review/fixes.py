@@ -4,8 +4,6 @@ A fix is mechanical if it needs no hardware, no fact that only the owner knows, 
 rule attaches it to the finding as `Finding.edit`, next to the advice that describes it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Queries on firewall ingress rules: which ports are open, and to which sources."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial

@@ -3,8 +3,6 @@
 A rule inspects a topology and yields findings. Each finding has a severity, a reason (``why``), evidence and a fix.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import asdict, dataclass, replace
 from dataclasses import field as dataclass_field

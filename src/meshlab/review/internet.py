@@ -1,7 +1,5 @@
 """Review rules for the route from blockchain nodes to their peers on the internet."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.model.components import Component, Site, Workload

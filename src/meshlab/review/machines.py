@@ -1,7 +1,5 @@
 """Review rules for machine sizing, health and operating-system settings."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace

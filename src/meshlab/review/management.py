@@ -4,8 +4,6 @@ Omni is Sidero's management service for Talos. The discovery service lets nodes 
 Talos' WireGuard mesh.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.base.units import humanize_duration

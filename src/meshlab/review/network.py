@@ -1,7 +1,5 @@
 """Review rules for links between sites, the pod network and the overlay (KubeSpan, Talos' WireGuard mesh)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import combinations

@@ -1,7 +1,5 @@
 """The ports that nodes use to reach each other (not Kubernetes NodePorts), and whether firewalls allow them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Literal

@@ -1,7 +1,5 @@
 """Review rules from the entry point group ``meshlab.review_rules``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Review rules for the number and placement of Raft voters."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Raft group lookup shared by several review rules."""
 
-from __future__ import annotations
-
 from meshlab.model.components import RaftGroup
 from meshlab.model.topology import Topology
 

@@ -1,7 +1,5 @@
 """The risk that an Auto Scaling group replaces more voters than a Raft group can lose."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Review rules for disks, network interfaces and uplinks that are too slow for their workloads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

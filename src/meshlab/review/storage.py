@@ -1,7 +1,5 @@
 """Review rules for disks, volumes and etcd storage."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.base.messages.sanitize import join_truncated

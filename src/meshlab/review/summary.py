@@ -1,7 +1,5 @@
 """Shorten a list of findings for display, when one rule reports many components."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

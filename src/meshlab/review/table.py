@@ -1,7 +1,5 @@
 """The registry of review rules, and the function that runs them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from difflib import get_close_matches
 

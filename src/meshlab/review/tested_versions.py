@@ -4,8 +4,6 @@
 accepts the risk. An older one lacks settings or calls that meshlab uses, so accepting it would not help.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

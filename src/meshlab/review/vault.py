@@ -1,7 +1,5 @@
 """Review rules for Vault's seal, autopilot, audit devices and pods."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.base.units import humanize_duration

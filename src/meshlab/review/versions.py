@@ -1,7 +1,5 @@
 """Review rules for outdated or incompatible software versions."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from datetime import date

@@ -1,7 +1,5 @@
 """Review rules for pod scheduling, replica placement, dependencies and disruption budgets."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator, Sequence

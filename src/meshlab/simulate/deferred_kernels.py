@@ -1,7 +1,5 @@
 """Decide whether compiling a kernel pays. A small problem is solved sooner in Python, with the same result."""
 
-from __future__ import annotations
-
 import math
 import sys
 import time

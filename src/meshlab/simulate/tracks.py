@@ -1,7 +1,5 @@
 """Tracks: the piecewise-constant time series that the simulation layers exchange."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator

@@ -4,8 +4,6 @@ The system under test is etcd, Vault, the Kubernetes API (``api``) or a pair of 
 "closed-loop" client sends its next request only after the previous one has finished.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass
 from typing import Any
 

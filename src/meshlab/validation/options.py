@@ -1,7 +1,5 @@
 """Build an experiment from the options of ``meshlab validate``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.base.units import UnitError, parse_with_unit

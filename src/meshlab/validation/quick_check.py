@@ -3,8 +3,6 @@
 The checks should pass on any host. `Accuracy.measure` runs them.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.validation.experiment import Experiment

@@ -4,8 +4,6 @@ Each result file comes from ``meshlab validate ... --output data/validation``. T
 distance is the largest gap between the real and the simulated cumulative distributions.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from pathlib import Path

@@ -5,8 +5,6 @@ stores the host's measured latencies, so that :func:`with_simulation` can recomp
 model change without running the processes again.
 """
 
-from __future__ import annotations
-
 import datetime
 import math
 import os

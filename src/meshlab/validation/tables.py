@@ -1,7 +1,5 @@
 """Format a validation result as table rows and notes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.validation.statistics import format_percentile

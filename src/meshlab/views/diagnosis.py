@@ -3,8 +3,6 @@
 The evidence can contain several episodes, which are separate periods of symptoms. One is shown at a time.
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 
 from meshlab.base.reporting.html import render

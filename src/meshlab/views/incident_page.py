@@ -3,8 +3,6 @@
 A "map" is the topology diagram at one time. The "lanes" are the timeline plot, with a row per component.
 """
 
-from __future__ import annotations
-
 import base64
 
 from meshlab.base.reporting.html import render

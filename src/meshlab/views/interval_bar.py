@@ -1,7 +1,5 @@
 """Inline SVG interval bars for table cells, drawn in the surrounding text colour."""
 
-from __future__ import annotations
-
 import math
 from html import escape
 

@@ -1,7 +1,5 @@
 """Relative links to generated files, for display in a notebook."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """A plan's changes in a notebook: the edits as a table, their effects, and the folded differences of resources."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from html import escape
 

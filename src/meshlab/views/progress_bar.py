@@ -1,7 +1,5 @@
 """A notebook progress bar that disappears when the work finishes."""
 
-from __future__ import annotations
-
 import sys
 import time
 from html import escape

@@ -4,8 +4,6 @@ Colours come from the colour-blind-safe Okabe-Ito palette and darken with severi
 and a label, so colour is never the only indicator.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from meshlab.model.profiles import PROFILES

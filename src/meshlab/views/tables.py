@@ -1,7 +1,5 @@
 """Tables and lists of text that notebooks display."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pandas as pd

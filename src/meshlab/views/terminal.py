@@ -1,7 +1,5 @@
 """Terminal output: neutralise control characters, wrap long lines and colour by severity."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

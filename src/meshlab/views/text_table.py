@@ -1,7 +1,5 @@
 """Plain-text tables that fit the terminal width."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """HTML for what-if results: the verdict on capacity, and tables of the chains, capacity, latency, downtime and cost."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple

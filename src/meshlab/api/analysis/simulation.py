@@ -12,10 +12,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
-from dataclasses import astuple, fields
+from dataclasses import astuple
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, get_type_hints
 
 from meshlab.api import arguments
 from meshlab.api.analysis.simulation_headline import SimulationHeadline
@@ -475,8 +475,8 @@ class Simulation(Result):
 
 def _build_outlook_frame(row_type: type[Any], outlooks: Sequence[Any]) -> pd.DataFrame:
     """Return a frame with one column for each field of a dataclass, indexed by the first."""
-    column_types = {"float": float, "float | None": float, "bool": bool}
-    columns = {field.name: column_types.get(str(field.type), str) for field in fields(row_type)}
+    column_types = {float: float, float | None: float, bool: bool}
+    columns = {name: column_types.get(hint, str) for name, hint in get_type_hints(row_type).items()}
     return build_frame(map(astuple, outlooks), columns)
 
 

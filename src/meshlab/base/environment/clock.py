@@ -1,7 +1,5 @@
 """Today's date, for the results that depend on it."""
 
-from __future__ import annotations
-
 import os
 from datetime import UTC, date, datetime
 

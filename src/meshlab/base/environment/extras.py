@@ -1,7 +1,5 @@
 """Explain what a feature needs: an optional extra, found in meshlab's package metadata, or another platform."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -3,8 +3,6 @@
 The wheel contains the manual. `meshlab init` copies it into a project, because JupyterLab opens no file outside.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

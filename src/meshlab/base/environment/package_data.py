@@ -1,7 +1,5 @@
 """Access to bundled files for the profiles, which `meshlab.model.data_files` imports."""
 
-from __future__ import annotations
-
 import csv
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Load plug-ins from the entry points of installed packages, and contain their failures."""
 
-from __future__ import annotations
-
 import logging
 import traceback
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Locate the per-user cache directory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 

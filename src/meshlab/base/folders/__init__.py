@@ -4,8 +4,6 @@
 which protects the user's files and edits. `durable` has the calls that flush data to the disk.
 """
 
-from __future__ import annotations
-
 from meshlab.base.folders.access import explain_write_errors, lock_folder
 from meshlab.base.folders.generated import add_files, commit_generated, write_document, write_folder
 from meshlab.base.folders.single_file import keep_backup, replace_file, replacing_file

@@ -1,7 +1,5 @@
 """What every writer needs: the lock of a folder, the refusal of a read-only file, and the names of backups."""
 
-from __future__ import annotations
-
 import errno
 import filecmp
 import itertools

@@ -1,7 +1,5 @@
 """File writes that survive power loss, by syncing both contents and directory entries."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import sys

@@ -5,8 +5,6 @@ replaced or removed, and any other needs consent. The folder may be kept in Git,
 absolute paths, and its digests ignore what Git may convert.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import logging

@@ -1,7 +1,5 @@
 """Replace one file in one step, and keep a backup of it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

@@ -13,8 +13,6 @@ opens the folder does. The user may have edited a file in between, so only a fil
 taken back.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

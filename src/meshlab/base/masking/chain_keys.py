@@ -5,8 +5,6 @@ and transaction hashes. Such a value is masked only where its context shows a ke
 have forms of their own.
 """
 
-from __future__ import annotations
-
 import re
 
 from meshlab.base.masking.commands import ARGUMENT_SEPARATOR

@@ -1,7 +1,5 @@
 """Locate the credentials in a command line, whether it is plain text or a JSON or YAML list of arguments."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.base.masking.kubernetes import MAX_SECRET_BYTES, Span

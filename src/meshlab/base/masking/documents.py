@@ -4,8 +4,6 @@ A parser does not depend on key order, comments or style. What it cannot read, s
 is cut off, is a fragment for the scanner in `kubernetes`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import suppress

@@ -4,8 +4,6 @@ A log collector puts a prefix on each line of a multi-line secret. Removing it l
 plain form of a secret. `escapes` does the same for encoded values.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

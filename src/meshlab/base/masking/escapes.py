@@ -7,8 +7,6 @@ One step undoes one encoding. The next step finds any encoding inside the result
 A value never includes the quotes around it. Masking a part of it therefore leaves JSON and CSV valid.
 """
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Callable, Iterator

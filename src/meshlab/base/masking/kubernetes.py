@@ -4,8 +4,6 @@
 manifests. The scan therefore starts at either key and searches its siblings for the other.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import lru_cache

@@ -4,8 +4,6 @@
 therefore requires a generated value.
 """
 
-from __future__ import annotations
-
 import re
 
 from meshlab.base.masking.chain_keys import get_whole_name

@@ -13,8 +13,6 @@ They cover:
 `prose` for notes and chats. `proxies` covers headers. `names` and `shapes` have the general rules for generated values.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

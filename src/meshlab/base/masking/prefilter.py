@@ -9,8 +9,6 @@ that counts 86 characters, combined with each partial keyword in random text, ne
 byte. Such a prefilter therefore has a pass of its own.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 An option such as ``-p`` is a port or a flag in most programs, so each row names its own.
 """
 
-from __future__ import annotations
-
 import re
 from functools import partial
 

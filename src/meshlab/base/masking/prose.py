@@ -4,8 +4,6 @@ Harmless text also mentions passwords, as in ``invalid password: access denied``
 less directly a sentence announces it, the more it must look like a password.
 """
 
-from __future__ import annotations
-
 import re
 from itertools import islice
 

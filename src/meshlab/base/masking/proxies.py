@@ -3,8 +3,6 @@
 The syntax shows that a value is a credential, so it may have any form.
 """
 
-from __future__ import annotations
-
 import re
 
 from meshlab.base.masking.kubernetes import Span

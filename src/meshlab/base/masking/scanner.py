@@ -16,8 +16,6 @@ Each of these hazards has its own handling:
 - Several patterns, or two windows of a stream, can find the same secret. It is counted only if it has an unmarked byte.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections import Counter

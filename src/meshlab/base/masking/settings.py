@@ -4,8 +4,6 @@ Masking a harmless value in a log costs little, but refusing a file blocks a dep
 scanner marks is accepted here if it is a path, a public identifier or a published default.
 """
 
-from __future__ import annotations
-
 import re
 
 from meshlab.base.masking.encodings import LogContent

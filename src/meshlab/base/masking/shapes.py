@@ -8,8 +8,6 @@ Evidence also has random values, such as hashes, addresses and IDs. They stay re
 follow a public label. A secret that has one of those forms, such as a UUID, is found only by its name; see `names`.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 import string

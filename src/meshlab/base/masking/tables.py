@@ -5,8 +5,6 @@ must stay readable. So a "sentence", a line with several words that is no row, c
 row follows it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Mask the secrets in a string, or more strictly in the arguments of a container."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from functools import lru_cache

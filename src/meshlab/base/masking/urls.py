@@ -1,7 +1,5 @@
 """Locate API keys in the path and query of a URL, where RPC providers and webhooks put them."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.base.masking.kubernetes import Span

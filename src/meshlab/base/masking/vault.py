@@ -4,8 +4,6 @@ Vault calls an unseal key share just ``key``, and a user chooses the field names
 rely on the form of a value, or on the request or table around it. `documents` parses KV responses.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

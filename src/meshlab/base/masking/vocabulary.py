@@ -4,8 +4,6 @@ A wrong guess costs most in a log, where the masked word may be the evidence. It
 meshlab does not need to show.
 """
 
-from __future__ import annotations
-
 import re
 
 KEY_PURPOSES = (

@@ -3,8 +3,6 @@
 It has no headers, bodies, query strings or error messages, because any of them can hold a secret.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import re

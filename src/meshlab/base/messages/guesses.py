@@ -1,7 +1,5 @@
 """Suggest a method, argument or command by the meaning of a guessed name, or else by its spelling."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 

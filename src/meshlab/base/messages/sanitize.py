@@ -1,7 +1,5 @@
 """Prepare untrusted text, counts and lists of names for display."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from os.path import commonprefix

@@ -1,7 +1,5 @@
 """Find "did you mean" suggestions in bounded time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from difflib import get_close_matches
 from itertools import islice

@@ -3,8 +3,6 @@
 All commands read their input through this package. Start with `files` and `limits`.
 """
 
-from __future__ import annotations
-
 from meshlab.base.parsing.files import (
     STDIN,
     decode_text,

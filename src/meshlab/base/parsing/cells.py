@@ -1,7 +1,5 @@
 """Numbers, units and dates in table cells. An ambiguous cell raises `ValueError` instead of being guessed."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Typed access to untrusted JSON values. A value of the wrong type is treated as absent."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -3,8 +3,6 @@
 Cells are separated by a tab or by at least two spaces, so a cell may contain single spaces.
 """
 
-from __future__ import annotations
-
 import re
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Read user-supplied files and standard input within size and time limits."""
 
-from __future__ import annotations
-
 import os
 import re
 import select

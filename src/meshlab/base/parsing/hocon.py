@@ -1,7 +1,5 @@
 """Parse HOCON, the format of java-tron's configuration, without its includes and substitutions."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import deque

@@ -1,7 +1,5 @@
 """Name the invisible characters that YAML picks up when it is copied from a web page, a chat or a word processor."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Callable, Collection, Iterator

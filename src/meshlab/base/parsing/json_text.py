@@ -1,7 +1,5 @@
 """Parse JSON, rejecting excessive nesting, duplicate keys and non-finite numbers."""
 
-from __future__ import annotations
-
 import json
 import math
 import re

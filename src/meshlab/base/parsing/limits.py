@@ -1,7 +1,5 @@
 """Resource limits for parsing a file: size, nesting depth, number of values and time."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -1,7 +1,5 @@
 """Keep the content of a file out of its parse errors."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.base.errors import InputError, Problem

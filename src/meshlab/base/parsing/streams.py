@@ -1,7 +1,5 @@
 """Forward-only byte streams that support lookahead and keep the readable part of corrupt input."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

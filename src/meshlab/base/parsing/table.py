@@ -1,7 +1,5 @@
 """Parse CSV tables from spreadsheets or text editors, keeping the line number of every row."""
 
-from __future__ import annotations
-
 import csv
 import io
 import re

@@ -1,7 +1,5 @@
 """Parse YAML within limits, keeping source positions. Only mappings, lists and scalars are constructed."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress

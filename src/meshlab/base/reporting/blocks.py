@@ -1,7 +1,5 @@
 """The blocks that reports are made of. All strings are plain text; the writers escape them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

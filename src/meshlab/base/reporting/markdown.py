@@ -1,7 +1,5 @@
 """Render a report (a `blocks.Document`) as Markdown. All text is escaped."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

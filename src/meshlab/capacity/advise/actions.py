@@ -5,8 +5,6 @@ In a `GroupQuorumStatus`, `down` has the failed components, `up` the running vot
 the failed component that contains it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from math import inf
 

@@ -1,7 +1,5 @@
 """Advice for each Raft group: its quorum status, actions to avoid and the safest recovery."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 from typing import Any

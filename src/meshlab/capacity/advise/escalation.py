@@ -1,7 +1,5 @@
 """Select the responders to page. A spec names no people, so responders are identified by role."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Actions to avoid because they would cost a Raft group its quorum or its data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

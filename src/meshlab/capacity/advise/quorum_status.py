@@ -1,7 +1,5 @@
 """The quorum status of a Raft group during an outage: live voters, margin and single points of failure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import combinations
 from math import comb

@@ -1,7 +1,5 @@
 """Monthly cost estimates for cloud and on-premises clusters. Start with `bill.monthly_cost`."""
 
-from __future__ import annotations
-
 from meshlab.capacity.cost.bill import CostItem, compute_monthly_total, monthly_cost
 from meshlab.capacity.cost.price_notes import describe_price_fallbacks
 

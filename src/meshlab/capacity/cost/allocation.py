@@ -1,7 +1,5 @@
 """Divide the monthly bill among the workloads."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections import defaultdict

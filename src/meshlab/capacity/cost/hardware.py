@@ -3,8 +3,6 @@
 A machine's `gaps` name the fields that are assumed. `OLD_PRICE_GAP` marks a cost that could not be updated.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from meshlab.capacity.cost.line import GIB, HOURS_PER_MONTH

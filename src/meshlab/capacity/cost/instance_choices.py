@@ -1,7 +1,5 @@
 """The priced instance types that can stand in for a machine: same provider, same CPU architecture."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.capacity.cost.line import make_instance_line

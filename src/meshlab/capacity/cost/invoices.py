@@ -1,7 +1,5 @@
 """Set the owner's invoices against the bill that was predicted."""
 
-from __future__ import annotations
-
 import re
 from calendar import monthrange
 from collections.abc import Collection, Iterable, Sequence

@@ -1,7 +1,5 @@
 """How many days pass between an order and its use: the delivery, and the first sync of its replicas."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 

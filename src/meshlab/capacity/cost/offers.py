@@ -3,8 +3,6 @@
 An offer is a server size with a monthly price. A machine's `gaps` name the fields that were assumed, not stated.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from meshlab.capacity.cost.line import HOURS_PER_MONTH

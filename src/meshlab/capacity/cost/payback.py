@@ -1,7 +1,5 @@
 """After how many months a one-off cost has paid for itself, such as that of buying servers in place of rented ones."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

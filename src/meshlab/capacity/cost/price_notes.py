@@ -1,7 +1,5 @@
 """Notes on a bill's assumptions, such as fallback prices for regions that the price table lacks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from meshlab.base.messages.sanitize import join_truncated

@@ -3,8 +3,6 @@
 `chains.search` and `variants` generate the candidates of `explore`. `scoring.scores` and `scoring.choice` judge them.
 """
 
-from __future__ import annotations
-
 from meshlab.capacity.explore.dimensions import DIMENSIONS
 from meshlab.capacity.explore.limits import Limits, parse_limits
 

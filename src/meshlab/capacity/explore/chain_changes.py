@@ -3,8 +3,6 @@
 A server (`NewReplica`) is an idle worker or, if it `is_bought`, a new machine, of which any number can be ordered.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ A client is a blockchain program, such as Geth. The workloads (`members`) of one
 the first is its main workload. A workload's `gaps` are notes on what was assumed about it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import replace

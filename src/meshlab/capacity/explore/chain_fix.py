@@ -7,8 +7,6 @@ A further site can save servers: with two sites, each must carry the whole peak,
 loop first runs for each chain alone, once for each `_Strategy`, and then for all chains with their cheapest ones.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

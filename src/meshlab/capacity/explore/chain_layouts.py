@@ -7,8 +7,6 @@ A Service can have several workloads, its members, which run different clients. 
 member and its machine. If it `is_bought`, it runs on a new copy of that machine.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ A site that gets its first server may lack an address range, a failure rate or l
 the template machine. Each assumption is recorded in the component's `gaps`, the notes on what the spec does not state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from ipaddress import IPv4Network, ip_network

@@ -3,8 +3,6 @@
 An offer is a server that can be rented at a site. A `NewReplica` runs on its machine or, if it `is_bought`, on a copy.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Design changes to the control plane: node count, spread over zones, and disk type."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import ip_address, ip_network
 

@@ -3,8 +3,6 @@
 They cover Vault's placement, blockchain node replicas, switches, uplinks, worker memory and spare workers.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from dataclasses import replace

@@ -4,8 +4,6 @@ A dimension is one design choice, such as the number of workers. `fixes` are the
 first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass

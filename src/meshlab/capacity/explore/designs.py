@@ -4,8 +4,6 @@ A dimension is one design choice, such as the number of workers. There is one de
 the chosen dimension values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import product

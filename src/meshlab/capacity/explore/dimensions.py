@@ -1,7 +1,5 @@
 """The design choices (dimensions) that the explorer can vary, and the parsing of the ``--vary`` option."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from difflib import get_close_matches

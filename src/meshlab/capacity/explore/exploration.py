@@ -1,7 +1,5 @@
 """The outcome of a design search, whatever generated its candidates."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

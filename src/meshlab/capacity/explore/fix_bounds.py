@@ -15,8 +15,6 @@ Arrays of requests are indexed by (workload, resource), and those of capacity by
 boolean per column. The indices `w` and `r` stand for a workload and a resource.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence

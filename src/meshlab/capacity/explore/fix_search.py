@@ -7,8 +7,6 @@ A move is one change, such as adding a node, and a plan is a vector with the num
 Bounds are the program's linear constraints. A basis is what counts as demand: the pods' requests or their measured use.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence

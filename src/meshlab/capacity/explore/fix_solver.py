@@ -4,8 +4,6 @@ A move is one change of the workers. A plan is a vector with the number of times
 `limits` have each move's price and largest count. ``expand(plan)`` appends whether each move is made at all.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import sys

@@ -1,7 +1,5 @@
 """The constraints that a design must meet, and the checks that find violations."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Moves are listed for groups of interchangeable machines: those with the same poo
 labels. A size is an instance type or a factor such as ``2x-cpu``, and ``1x`` is the present size.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress

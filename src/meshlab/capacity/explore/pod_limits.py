@@ -4,8 +4,6 @@ A pod's need is projected from one or two bases: its requests, and its measured 
 `last_day` is the horizon. An `Upgrade` of the kind ``limit`` has the workload as `subject` and the resource as `part`.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Spread the control plane over three regions, adding sites and links and adjusting etcd's timers."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from itertools import combinations
 

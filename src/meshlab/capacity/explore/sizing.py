@@ -7,8 +7,6 @@ machine, upgrades of disks and links, and what the chains need for their request
 why, each pool loses N+1 capacity without a change. An option is one complete alternative for the fix.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Choose a larger or faster disk, volume, link or quota for each one that runs out, and apply it to a design."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

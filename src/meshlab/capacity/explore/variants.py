@@ -4,8 +4,6 @@ The scorer judges them as it does the designs of the chains. This module adds th
 passes by construction: that a variant fits, has prices, lasts until the horizon and passes `check`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 A placement names one site for each voter, such as ``cloud+cloud+on-prem``.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """A change to the size and number of workers, with its price and description."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

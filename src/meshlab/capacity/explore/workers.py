@@ -4,8 +4,6 @@ A template is the machine that a new worker copies. A machine's `place` is its z
 A size is an instance type, or a factor such as ``1.5x`` or ``2x-cpu``.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import Counter

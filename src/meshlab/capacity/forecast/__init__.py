@@ -3,8 +3,6 @@
 Start with `fits` for today's capacity and the module `forecast` for the future.
 """
 
-from __future__ import annotations
-
 from meshlab.capacity.forecast.fits import Fit, fits
 from meshlab.capacity.forecast.forecast import Resource
 from meshlab.capacity.forecast.recovery import Recovery, recoveries

@@ -1,7 +1,5 @@
 """Size the machine of a blockchain node that has none yet, so that it lasts until the horizon."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import replace

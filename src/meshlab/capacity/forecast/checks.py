@@ -4,8 +4,6 @@ A `basis` is the measure by which pods are sized: `REQUESTS` or `MEASURED_USE`. 
 rate grows. `domains` are the kinds of loss: node, host, zone and site. The N+1 table has a `Loss` for each single loss.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace

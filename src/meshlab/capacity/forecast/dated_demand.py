@@ -3,8 +3,6 @@
 A step multiplies demand by its `scale`: that of the workloads that it lists, or else of all that can add replicas.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from datetime import date

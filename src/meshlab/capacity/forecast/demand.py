@@ -4,8 +4,6 @@ A rate is fitted to measurements, or comes from rows of the growth table. A row 
 others are bundled. A family is a workload together with those that are `part_of` it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from datetime import date

@@ -3,8 +3,6 @@
 A `basis` is the measure by which pods are sized: their requests, or their measured use.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

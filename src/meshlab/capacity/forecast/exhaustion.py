@@ -4,8 +4,6 @@ An `Exhaustion` dates the end of one such resource: `date` at median growth, and
 slow growth. Each is None if it is beyond the horizon. A `Headroom` is the N+1 result of `find_headroom`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ A `ResourceRequirement` has a workload's request (`asked`), and its software's m
 (`advised`). It counts with the larger of the first two (`effective`).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

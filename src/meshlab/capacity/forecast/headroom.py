@@ -1,7 +1,5 @@
 """The results of the N+1 forecast: until when each node pool, and so the cluster, survives any single loss."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import asdict, dataclass, field, fields, replace
 from datetime import date as Date

@@ -1,7 +1,5 @@
 """The node pools that an autoscaler enlarges, and the nodes that it may still add."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import cycle, islice

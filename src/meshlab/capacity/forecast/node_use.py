@@ -4,8 +4,6 @@ Measured pods explain part of a node's use. The other pods and Talos' system pod
 rest is unexplained, and is assumed to move with the node's pods.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """List the resources that are already too small or too slow, so that no forecast reports them as sufficient."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import date
 

@@ -7,8 +7,6 @@ is the first day on which either no longer fits at median growth. `earliest` and
 slow growth. A pool also ends when a chain in it loses N+1, which the table of losses decides.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from datetime import date as Date

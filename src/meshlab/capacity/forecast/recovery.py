@@ -1,7 +1,5 @@
 """Estimate catch-up times: of blockchain nodes after an outage or disk loss, and of Raft voters after disk loss."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Resource requirements of workloads: the larger of the request in the spec and the minimum that the software needs."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 from datetime import date

@@ -5,8 +5,6 @@ workloads are indices into a `CompiledCluster`, the scheduler's array form of a 
 pods after each loss. Pods that more capacity would not help, such as pinned ones, are exceptions and do not count.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Count the further replicas of a workload that fit on today's nodes."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Summarise capacity checks as sentences about shortfalls, unknown inputs and recommendations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Schedule a cluster's pods at other sizes and after each loss, and report the pods that stay unscheduled."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple

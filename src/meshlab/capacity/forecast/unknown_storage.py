@@ -1,7 +1,5 @@
 """Find the chains for which no forecast can say how long their storage lasts."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from meshlab.base.messages.sanitize import join_truncated

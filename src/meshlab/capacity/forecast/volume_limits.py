@@ -1,7 +1,5 @@
 """Resize a workload's volume claims, and describe those that its data has outgrown."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import date

@@ -1,7 +1,5 @@
 """Check that the disks of the storage nodes can hold every replica of the Longhorn and Ceph volumes."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Summarise each workload's client software and its CPU, memory and storage requirements."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass
 from datetime import date
 from typing import Any

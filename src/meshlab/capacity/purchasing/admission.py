@@ -4,8 +4,6 @@ A `RequestRule` is one entry of a LimitRange or ResourceQuota that applies to a 
 ``pod`` stands for the pod-level `resources` of a pod spec.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

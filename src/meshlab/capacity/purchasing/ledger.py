@@ -1,7 +1,5 @@
 """The steps from today's monthly bill to that after all orders, in whole USD, so that the printed amounts add up."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import date

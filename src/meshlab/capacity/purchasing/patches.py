@@ -3,8 +3,6 @@
 A `Container` of type ``pod`` stands for the pod-level `resources` of a pod spec.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any

@@ -5,8 +5,6 @@ The percentile, the margin and the minimums are the defaults of the simple strat
 A `Container` of type ``pod`` stands for the pod-level `resources` of a pod spec.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator, Sequence

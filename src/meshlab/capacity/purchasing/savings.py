@@ -1,7 +1,5 @@
 """Apply the recommended requests, then remove and shrink the workers that N+1 capacity no longer needs."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, replace
 from datetime import date, timedelta

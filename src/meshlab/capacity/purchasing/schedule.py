@@ -5,8 +5,6 @@ A part of it is needed on the day on which the cluster would lack capacity witho
 `CONFIDENCE` quantile of every rate). Its order is due one lead time earlier.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 Start with `compute_answers`, which runs the analyses, and `capacity_plan`, which builds the sections in `chapters/`.
 """
 
-from __future__ import annotations
-
 from meshlab.capacity.report.answers import STEPS, Answers, compute_answers
 from meshlab.capacity.report.build import capacity_plan
 from meshlab.capacity.report.chapters.signed import Signature

@@ -1,7 +1,5 @@
 """Run the analyses that a capacity plan reports on."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass

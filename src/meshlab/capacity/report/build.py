@@ -1,7 +1,5 @@
 """Assemble a capacity plan from the results of the analyses."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from meshlab.capacity.report import formatting

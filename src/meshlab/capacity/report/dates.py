@@ -1,7 +1,5 @@
 """The distribution of the date on which each resource runs out."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import date
 

@@ -3,8 +3,6 @@
 A number links to its basis, which is an entry that names its method and its sources (S1, S2, ...).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import replace

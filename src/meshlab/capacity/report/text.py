@@ -1,7 +1,5 @@
 """The summary of a plan as plain text, for a terminal."""
 
-from __future__ import annotations
-
 from meshlab.capacity.report.chapters.decision import list_order_lines
 from meshlab.capacity.report.document import Summary, Table, to_plain_text
 

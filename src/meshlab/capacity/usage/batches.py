@@ -4,8 +4,6 @@ A measurement means something only beside the design that ran when it was taken.
 no longer has its measured capacity, and a renamed workload has its old name in the series.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime

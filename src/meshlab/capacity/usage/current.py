@@ -1,7 +1,5 @@
 """Read current CPU and memory use from the Kubernetes metrics API objects in a cluster snapshot."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ A measurement's `limit` is the measured capacity, and its `stated_limit` the siz
 loaded. If the spec now has another size, the design has been resized since.
 """
 
-from __future__ import annotations
-
 from meshlab.model import Component, Machine, RaftGroup, Topology, Workload
 from meshlab.model.hardware.disks import find_volume_disk
 from meshlab.model.hardware.volume_layout import DATA_VOLUME, list_data_volumes, place_volumes

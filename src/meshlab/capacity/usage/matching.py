@@ -6,8 +6,6 @@ A slug is text in lower case with dashes between its words, and a phrase is a ru
 is the slug of its name and its label values.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from pathlib import Path

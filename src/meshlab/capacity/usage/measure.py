@@ -5,8 +5,6 @@ amount or the limit. All are converted to the amount used. Duplicates of a serie
 a pod's containers and CPUs are summed, then the pods are summed, and a trend is fitted to that total.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -3,8 +3,6 @@
 Its legends name neither the node nor, in most panels, the resource. Grafana puts the panel title in the file name.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace

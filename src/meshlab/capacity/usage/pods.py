@@ -1,7 +1,5 @@
 """Divide a workload's measured use into the size and the number of its pods."""
 
-from __future__ import annotations
-
 import math
 from datetime import date
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Query a Prometheus server for the usage of volumes, nodes, pods and etcd, and for writes, traffic and requests."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Capacity, cost and recovery then read them like any other row, in place of the b
 A chain's errors and p99 become outcomes, which change no prediction.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path

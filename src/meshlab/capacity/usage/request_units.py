@@ -1,7 +1,5 @@
 """Read request rates as Grafana and people write them: ``2.6K req/s``, ``156k rpm``, ``requests per minute``."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import NamedTuple

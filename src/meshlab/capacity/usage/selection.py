@@ -1,7 +1,5 @@
 """Select the usage time series of one cluster, and reject input that mixes series from several clusters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import combinations
 

@@ -1,7 +1,5 @@
 """Compare measured usage with requests and limits, and list the caveats of forecasts based on it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from datetime import date

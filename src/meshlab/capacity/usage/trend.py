@@ -8,8 +8,6 @@ local linear trend models are fitted to the peaks and averaged. A margin is the 
 Days are relative to the last sample, so they are zero or negative.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cache, lru_cache
 from itertools import pairwise, product

@@ -1,7 +1,5 @@
 """The parameters of a what-if change, and how they modify a topology."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import lru_cache
 

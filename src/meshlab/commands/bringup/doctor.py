@@ -1,7 +1,5 @@
 """`meshlab doctor`: the read-only checklist before a bring-up."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from meshlab.base.environment.extras import require_modules

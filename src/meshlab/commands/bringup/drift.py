@@ -1,7 +1,5 @@
 """The `meshlab drift` command, which lists the differences between a running cluster and its spec."""
 
-from __future__ import annotations
-
 import shlex
 
 from meshlab.base.environment.extras import require_modules

@@ -1,7 +1,5 @@
 """Put the user's own spec and target into the commands that messages suggest, so that they can be pasted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The `export` command: write a spec as files for OpenTofu, Omni or talosctl, and Flux, Argo CD or kubectl."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Literal

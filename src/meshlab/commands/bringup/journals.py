@@ -4,8 +4,6 @@ The journal records each step of every provisioning run. Its "seal" is a checkpo
 reveals whether the journal was rewritten.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated, Literal

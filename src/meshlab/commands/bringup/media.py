@@ -1,7 +1,5 @@
 """The `media` command: write the boot media settings with which bare-metal machines join Omni."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

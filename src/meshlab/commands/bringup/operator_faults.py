@@ -4,8 +4,6 @@
 `target_name` is the ``--target`` with which the cluster was brought up, whose state has the credentials.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path

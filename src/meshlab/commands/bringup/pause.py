@@ -4,8 +4,6 @@ It sets a flag in the cluster's journal. The runner, the background process that
 flag between operations.
 """
 
-from __future__ import annotations
-
 import getpass
 from contextlib import suppress
 from typing import Annotated

@@ -1,7 +1,5 @@
 """The `meshlab share` command, which moves a cluster's state to the bucket of a team."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated

@@ -1,7 +1,5 @@
 """The `meshlab cost` command, which prints a cluster's estimated monthly bill, item by item."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

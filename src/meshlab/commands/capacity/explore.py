@@ -3,8 +3,6 @@
 A cluster has "N+1" capacity while its workloads still fit after the loss of any one node, host or zone.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

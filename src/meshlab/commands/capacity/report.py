@@ -1,7 +1,5 @@
 """The `report` command: write the capacity plan as HTML or Markdown, optionally with a design comparison."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

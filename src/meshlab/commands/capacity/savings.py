@@ -1,7 +1,5 @@
 """The `meshlab rightsize` and `meshlab headroom` commands, which find a cluster's spare capacity."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The `incident edit` command, with which the team states the incident and finishes the report."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Annotated, Any

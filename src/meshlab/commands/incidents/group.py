@@ -1,7 +1,5 @@
 """The `meshlab incident` command group. `incident FOLDER` is short for `incident explain FOLDER`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import typer

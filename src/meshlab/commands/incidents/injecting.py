@@ -4,8 +4,6 @@ The fault catalogue (docs/faults.md) gives a recipe for each fault: the `meshlab
 and their "fidelity", which is how closely they match the real fault.
 """
 
-from __future__ import annotations
-
 import io
 import json
 from contextlib import redirect_stdout

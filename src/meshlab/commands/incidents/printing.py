@@ -1,7 +1,5 @@
 """Print a diagnosis as text or as JSON."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from textwrap import wrap

@@ -1,7 +1,5 @@
 """The progress line of a recording."""
 
-from __future__ import annotations
-
 import sys
 import time
 from math import isinf

@@ -1,7 +1,5 @@
 """Parse time options, which take a timestamp or a duration before now."""
 
-from __future__ import annotations
-
 import math
 import time
 

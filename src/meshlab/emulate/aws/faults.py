@@ -1,7 +1,5 @@
 """Fault injection for the AWS emulator: throttling, server errors, lost replies and denied calls."""
 
-from __future__ import annotations
-
 import fnmatch
 from dataclasses import dataclass, field
 

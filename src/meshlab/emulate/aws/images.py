@@ -1,7 +1,5 @@
 """The AMI catalog: Talos images under their official names, and one Amazon Linux image."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ moto changes state instantly. This module tracks the intermediate states and upd
 completes. It then runs the callbacks that power emulated machines on and off.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import logging

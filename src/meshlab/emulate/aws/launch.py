@@ -3,8 +3,6 @@
 They add launch templates and other settings that moto, the underlying AWS mocking library, ignores.
 """
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

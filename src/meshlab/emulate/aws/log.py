@@ -1,7 +1,5 @@
 """The AWS request log, which backs CloudTrail lookups, incident collection and test assertions."""
 
-from __future__ import annotations
-
 import json
 import time
 import uuid

@@ -5,8 +5,6 @@ only a first page for some calls. Field names come from botocore's ``paginators-
 point.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

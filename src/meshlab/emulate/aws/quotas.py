@@ -1,7 +1,5 @@
 """The AWS emulator's Service Quotas API, which reports the EC2 and VPC limits in `AwsSettings`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ Sources: the Auto Scaling API reference, and its user guide, "Suspend and resume
 after every call that changes the account, so an unsafe order of calls always loses or duplicates an instance.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """Timings, quotas and other settings of the emulated AWS account."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Network

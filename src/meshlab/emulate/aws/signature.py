@@ -4,8 +4,6 @@ Errors use the codes of the called service. Sources: "Create a signed AWS API re
 errors" of the EC2, IAM and KMS API references.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

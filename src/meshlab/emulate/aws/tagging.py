@@ -3,8 +3,6 @@
 EC2 results come from DescribeTags, because moto (the underlying AWS mocking library) omits most resource types.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any
 

@@ -5,8 +5,6 @@ other parameters give IdempotentParameterMismatch; the scope is the zone when Ru
 subnet), else the region; since January 2025 a repeat after termination gives IdempotentInstanceTerminated.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ Source: EC2 developer guide, "Eventual consistency in the Amazon EC2 API": the r
 immediately visible to all subsequent commands". The IAM and KMS guides document the same behaviour.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import re

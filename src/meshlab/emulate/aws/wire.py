@@ -4,8 +4,6 @@ Names, nesting and types come from botocore's service models, through the parser
 AWS mocking library. Only the services in `_SERVICES_BY_SIGNING_NAME` are available.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import uuid

@@ -1,7 +1,5 @@
 """Talos event IDs: sortable xids that embed a timestamp in seconds (github.com/rs/xid)."""
 
-from __future__ import annotations
-
 import secrets
 import time
 

@@ -1,7 +1,5 @@
 """Render a resource's protobuf spec as YAML in Talos's format."""
 
-from __future__ import annotations
-
 import ipaddress
 from datetime import UTC
 from typing import Any

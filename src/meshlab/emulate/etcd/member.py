@@ -4,8 +4,6 @@ The process listens on internal ports of 127.0.0.1. The fabric relays etcd's sta
 loopback address to them. etcd advertises that loopback address, so peers connect through the fabric.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import ssl

@@ -1,7 +1,5 @@
 """Restore a snapshot with etcdutl, as the first member of a new etcd cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Bytes are encoded as base64 and 64-bit integers as strings. Fields with zero values are omitted.
 """
 
-from __future__ import annotations
-
 import base64
 from dataclasses import dataclass
 from typing import Any, Literal

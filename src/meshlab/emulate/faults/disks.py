@@ -2,8 +2,6 @@
 local volumes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import replace

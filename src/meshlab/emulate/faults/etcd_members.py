@@ -1,7 +1,5 @@
 """Faults in etcd membership, data and certificates. The real etcd processes produce the symptoms."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from contextlib import suppress

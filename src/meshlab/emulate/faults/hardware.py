@@ -1,7 +1,5 @@
 """Swap an emulated bare-metal server for another one, as an operator does after a hardware failure."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import shutil

@@ -6,8 +6,6 @@ fault name to its handler.
 Power and link faults can overlap, so their combined effect is computed here.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

@@ -1,7 +1,5 @@
 """The signature of fault handlers, and validation helpers that they share."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Render the log lines that the fault catalogue gives for faults the emulator cannot cause."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime, timedelta
 from string import Template

@@ -1,7 +1,5 @@
 """Faults of machines, their Node objects and their cloud. `injector` handles outages and link faults."""
 
-from __future__ import annotations
-
 import shutil
 from functools import partial
 from typing import Any

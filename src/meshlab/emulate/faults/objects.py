@@ -1,7 +1,5 @@
 """Faults injected through the Kubernetes API. The scheduler and admission control produce the symptoms."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

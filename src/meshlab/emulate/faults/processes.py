@@ -1,7 +1,5 @@
 """Faults of individual processes on running machines: crashes, hangs, CPU throttling and disk errors."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

@@ -1,7 +1,5 @@
 """Map faults of the incident catalogue to the emulator commands that reproduce them."""
 
-from __future__ import annotations
-
 from meshlab.base.messages.suggestions import suggest_names
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.model import InputError

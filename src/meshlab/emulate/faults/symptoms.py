@@ -4,8 +4,6 @@ These faults need root or a program that is only emulated (kubelet, blockchain n
 symptoms are written. Inject the effect, such as a crash or power loss, as a separate fault.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Run the API server, controller manager and scheduler of one control-plane node."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from meshlab.emulate.etcd.member import EtcdPortRelay

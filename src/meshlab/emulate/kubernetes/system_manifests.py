@@ -6,8 +6,6 @@ Source: siderolabs/talos v1.13.9, ``controllers/k8s/internal/k8stemplates``, ``c
 ``manifest_apply.go``.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

@@ -5,8 +5,6 @@ The real service (siderolabs/discovery-service v1.1.0) stores encrypted records;
 form. It reproduces TTL expiry and outages, during which all reads and writes fail.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ Each cluster derives a unique local address (ULA) prefix from its ID.
 Source: Talos, pkg/machinery/resources/network/ula.go and adapters/kubespan/identity.go.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import ipaddress

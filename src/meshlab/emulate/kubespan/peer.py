@@ -4,8 +4,6 @@ These pure functions decide whether a peer is up and which of its endpoints to t
 adapters/kubespan/peer_status.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Literal

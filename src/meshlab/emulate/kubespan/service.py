@@ -8,8 +8,6 @@ the peer, and the underlay works in both directions. States, endpoint rotation a
 (:mod:`meshlab.emulate.kubespan.peer`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress

@@ -5,8 +5,6 @@ same address with 127 as the first octet. Clients dial through this mapping, so 
 cluster, and no packet goes to a host that really has the private address.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable
 

@@ -8,8 +8,6 @@ Each system has its own seeded random stream. The fault sequence is reproducible
 vary between runs.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import Enum
 from random import Random

@@ -5,8 +5,6 @@ loopback address and relaying. Every connection is attributed to its source mach
 follows the policy of the link between the two machines.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -4,8 +4,6 @@ The event loop waits in epoll, which has millisecond timeouts. On Linux, one tim
 (timerfd_create(2)) provides nanosecond resolution. Other platforms fall back to asyncio's timers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

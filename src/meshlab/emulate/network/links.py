@@ -5,8 +5,6 @@ data until the first retransmission after it heals. Partitions apply at the send
 still arrives.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -4,8 +4,6 @@ A server may bind long after its port is chosen. For example, Vault opens its cl
 Raft. Each process therefore reserves whole blocks of ports, so that another emulator cannot take one meanwhile.
 """
 
-from __future__ import annotations
-
 import atexit
 import errno
 import os

@@ -4,8 +4,6 @@ A relay accepts the client's connection and opens a second one to the real serve
 one `Pipe` per direction, which applies the link's latency, loss and partitions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

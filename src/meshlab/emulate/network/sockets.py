@@ -7,8 +7,6 @@ listening (see :mod:`meshlab.live.listener`). Clients that reconnect constantly,
 both leaks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """Identify the user and process behind a local TCP connection, for access control and traffic attribution."""
 
-from __future__ import annotations
-
 import errno
 import functools
 import os

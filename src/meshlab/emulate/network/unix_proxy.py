@@ -3,8 +3,6 @@
 The proxy accepts client connections, identifies each caller and lets the server look up that identity.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -5,8 +5,6 @@ Source: siderolabs/omni v1.10.4, ``runtime/omni/state_access.go``, ``runtime/omn
 From v1.14.0, an Operator manages join tokens (``internal/pkg/authz``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

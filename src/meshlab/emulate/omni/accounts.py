@@ -1,7 +1,5 @@
 """Omni service accounts, and the calls that create, renew, list and destroy them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from typing import Any

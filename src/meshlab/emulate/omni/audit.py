@@ -1,7 +1,5 @@
 """The emulated Omni's audit log of resource changes. Source: Omni v1.10.4, ``internal/backend/runtime/omni/audit``."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Iterator, Mapping

@@ -4,8 +4,6 @@ SideroLink is the WireGuard tunnel between a Talos machine and Omni. This module
 server of the provisioning call that sets it up.
 """
 
-from __future__ import annotations
-
 import secrets
 from typing import Any
 

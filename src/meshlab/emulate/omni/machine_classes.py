@@ -6,8 +6,6 @@ by label. Source: Omni v1.10.4, controllers/omni/machine_set_node.go.
 Only the selector terms ``key``, ``!key``, ``key = value`` and ``key != value`` are supported.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -4,8 +4,6 @@ A machine first authenticates with a shared join token, and afterwards with a un
 resource represents its SideroLink tunnel to Omni.
 """
 
-from __future__ import annotations
-
 import hashlib
 import time
 from collections.abc import Mapping

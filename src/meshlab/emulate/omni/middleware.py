@@ -1,7 +1,5 @@
 """Wrap Omni's gRPC handlers with authentication, fault injection and error mapping."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from typing import Any, Protocol
 

@@ -1,7 +1,5 @@
 """The resource types registered in the emulated Omni."""
 
-from __future__ import annotations
-
 from meshlab.live.omni.resources import OMNI_TYPES
 from meshlab.live.talos.resources import ResourceType
 

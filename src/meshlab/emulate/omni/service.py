@@ -5,8 +5,6 @@ proxied Talos API. All calls except provisioning must be signed (:mod:`meshlab.l
 Kubernetes proxy uses a separate port.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable

@@ -3,8 +3,6 @@
 Only user-managed resource types are writable. Source: Omni v1.10.4, runtime/omni/state_access.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Omni's Talos API proxy: routing and role mapping (v1.10.4 internal/backend/grpc/router)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ Based on v1.10.4 ``runtime/omni/validations`` and ``client/pkg/omni/resources/om
 ``_check_*`` function yields one message per problem.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

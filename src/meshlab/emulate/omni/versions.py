@@ -1,7 +1,5 @@
 """The Talos and Kubernetes versions that Omni offers, and the allowed upgrade paths."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.emulate.cosi.store import ResourceStore

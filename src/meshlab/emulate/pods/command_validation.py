@@ -3,8 +3,6 @@
 The reference data is in `data/images.csv` and `data/programs.csv`. Unlisted images and programs are not checked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache

@@ -4,8 +4,6 @@ Pod-supplied text never runs in a shell. The only script executed is meshlab's o
 unsupported init script is logged and skipped. An unsupported exec command exits with status 127.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

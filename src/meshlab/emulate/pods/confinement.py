@@ -4,8 +4,6 @@ The emulator is stricter in one respect: it rejects a data directory outside a v
 container would lose.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Mapping
 from pathlib import PurePosixPath

@@ -4,8 +4,6 @@ A real execution client follows the blockchain only while a consensus client dri
 Both must have the same JWT secret.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from pathlib import Path

@@ -4,8 +4,6 @@ A Vault container runs a real server, and a blockchain container runs an emulate
 placeholder without a process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -6,8 +6,6 @@ The interpreter supports ``sh -c`` scripts of pipelines joined by ``&&``, using 
 end. Anything else fails with an explanation, so the emulator never passes a probe that a real shell would fail.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import operator

@@ -3,8 +3,6 @@
 `vault_limits` uses it to check a pod's configuration against an allowlist, so ambiguous syntax is rejected.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A pod never chooses the program that runs, and nothing is downloaded. The vendor
 Otherwise a static seal replaces it, provided that the emulated KMS lets the pod use its key.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -1,7 +1,5 @@
 """Interpret a pod spec on the host: container kinds, pod addresses, environment variables and mounts."""
 
-from __future__ import annotations
-
 import hashlib
 import ipaddress
 import math

@@ -4,8 +4,6 @@ Containers run as local processes. The fabric, which is the emulated network, ex
 address. A pod key is ``namespace/name``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence

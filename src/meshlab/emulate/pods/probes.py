@@ -1,7 +1,5 @@
 """Run kubelet probes as real requests and connections to a container's process."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

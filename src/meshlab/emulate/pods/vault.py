@@ -4,8 +4,6 @@ Only location-dependent settings change. Listeners move to internal ports, clust
 loopback addresses, and mount paths become host directories. TLS still verifies the configured name.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ The process runs as the local user. A pod must therefore not select programs or 
 PKCS#11 modules, AWS profiles with a command), or files outside its volumes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from pathlib import Path

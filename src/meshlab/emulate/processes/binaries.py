@@ -3,8 +3,6 @@
 etcd is selected by version, because some releases are not crash-safe (:func:`select_etcd`).
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -4,8 +4,6 @@
 tested one. ``go install`` cannot be used, because etcd's module has replace directives.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Tail and follow the log file of a process."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable
 from pathlib import Path

@@ -4,8 +4,6 @@ Source: kubernetes 1.36, ``staging/src/k8s.io/cri-client/pkg/logs/logs.go``. A r
 line. The emulated kubelet polls every half second, and lines between two polls share the time of the last one.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from bisect import bisect_left

@@ -5,8 +5,6 @@ thread that started it dies (``PR_SET_PDEATHSIG``). On all platforms, an on-disk
 times lets a later ``up`` or ``down`` clean up.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

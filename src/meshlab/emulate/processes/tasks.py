@@ -1,7 +1,5 @@
 """Helpers for cancelling and repeating asyncio background tasks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any

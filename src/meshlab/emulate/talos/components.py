@@ -3,8 +3,6 @@
 Source: Talos v1.13.9, ``controllers/k8s/control_plane_static_pod.go`` and ``kubelet_service.go``.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -4,8 +4,6 @@ An image has a Talos version and a schematic ID, by which the Talos Image Factor
 extensions.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import shutil

@@ -1,7 +1,5 @@
 """Hardware of an emulated machine: its disks, addresses and location."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Literal
 

@@ -3,8 +3,6 @@
 They back ``talosctl events``, ``talosctl services`` and ``talosctl dmesg``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import secrets

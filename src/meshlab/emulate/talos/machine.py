@@ -4,8 +4,6 @@
 API.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -4,8 +4,6 @@ Talos records the keys that it owns in Node annotations and does not touch any o
 v1.13.9, ``internal/app/machined/pkg/controllers/k8s/node_apply.go`` and ``node_*_spec.go``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

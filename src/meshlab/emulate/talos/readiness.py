@@ -1,7 +1,5 @@
 """The readiness conditions of an emulated Talos machine, and the MachineStatus resource and event that report them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.emulate.talos.environment import MachineProtocol

@@ -1,7 +1,5 @@
 """Lifecycle requests for an emulated machine."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Literal
 

@@ -3,8 +3,6 @@
 SideroLink is the tunnel through which a Talos machine joins Omni.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from urllib.parse import parse_qs, urlsplit, urlunsplit

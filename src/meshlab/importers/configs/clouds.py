@@ -4,8 +4,6 @@ Attributes are those of the providers' own pages (registry.terraform.io): hetzne
 hashicorp/azurerm, bpg/proxmox, Telmate/proxmox, …
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

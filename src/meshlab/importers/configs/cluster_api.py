@@ -5,8 +5,6 @@ cluster-api-bootstrap-provider-talos e21a01e (`api/v1alpha3`) and siderolabs/clu
 Variables are substituted as in clusterctl, from template defaults and an `.env` file of the same name.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path

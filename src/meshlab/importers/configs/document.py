@@ -3,8 +3,6 @@
 Messages never include values, because these files contain private keys and tokens.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Import a CSV inventory with one row for each machine or pool of machines."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace

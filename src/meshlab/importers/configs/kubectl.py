@@ -1,7 +1,5 @@
 """Import Kubernetes objects: manifests, rendered Helm and Kustomize output, and the output of kubectl."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Normalize the names, versions, addresses, CIDR ranges and URLs in configuration files."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Import Omni machine classes: the sizes that an infrastructure provider creates, or that labels select."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -5,8 +5,6 @@ A template has one Cluster, one ControlPlane and any number of Workers and Machi
 set, machine. Templates omit class membership, which `meshlab export` writes to an adjacent file.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import replace

@@ -4,8 +4,6 @@ Labels: kubernetes.io, "Well-Known Labels, Annotations and Taints" (topology.kub
 Providers: the scheme of a node's providerID, which each cloud's controller manager writes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Determine a machine's role from its tags or names."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

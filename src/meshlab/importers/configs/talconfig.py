@@ -5,8 +5,6 @@ settings override those of the group (`controlPlane`, `worker`). Patches apply i
 (`pkg/generate/config.go`).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Import Talos machine configs and patches, such as `controlplane.yaml` and `worker.yaml`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

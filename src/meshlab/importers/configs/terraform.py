@@ -5,8 +5,6 @@ Supports developer.hashicorp.com/terraform/internals/json-format (1.x) and state
 marked sensitive are dropped first.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ folder. Local modules are read too, as are registry modules that `terraform init
 come from ``terraform.tfvars``, ``*.auto.tfvars`` and files that the user names.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ each folder sorted by name. Fields in templates (`.yaml.tpl`) are substituted. C
 and reported; `topf render` expands them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from pathlib import Path

@@ -4,8 +4,6 @@ Most defaults come from the bundled reference cluster. Each assumed value is rec
 reason" note on its component.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

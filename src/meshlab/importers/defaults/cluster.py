@@ -1,7 +1,5 @@
 """Defaults for the cluster's software versions and its pod and service CIDRs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

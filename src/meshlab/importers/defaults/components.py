@@ -3,8 +3,6 @@
 Each assumed value is recorded as a gap, a "field: reason" note on the component.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any, NamedTuple

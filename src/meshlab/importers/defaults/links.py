@@ -1,7 +1,5 @@
 """Build the network links between sites and zones."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 from meshlab.importers.defaults.components import FROM_REFERENCE, NO_RATES, FieldDefault, build_component

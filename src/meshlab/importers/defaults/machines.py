@@ -4,8 +4,6 @@ A gap is a "field: reason" note about an assumed value, and "drawn" means import
 machines take their defaults from the reference cluster's EC2 control plane, and physical ones from its workers.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

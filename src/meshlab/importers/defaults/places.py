@@ -3,8 +3,6 @@
 Each value that has to be assumed is recorded as a gap, a "field: reason" note on its component.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Choose CIDR ranges and host addresses that a design does not specify."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable, Iterator
 

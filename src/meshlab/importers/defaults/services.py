@@ -3,8 +3,6 @@
 Each assumed value is recorded as a gap, a "field: reason" note on its component.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

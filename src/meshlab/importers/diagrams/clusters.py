@@ -3,8 +3,6 @@
 A frame is a subgraph of the diagram, and a box is a node or a subgraph.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -3,8 +3,6 @@
 The flag is a gap: a note on the machine that asks the user to check an assumption.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Import a design from a diagram, or from Markdown with diagrams, tables or lists."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path

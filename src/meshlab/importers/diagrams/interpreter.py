@@ -3,8 +3,6 @@
 A frame is a subgraph, and a box is a node or a subgraph. A gap is a note that records an assumption for the user.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from itertools import product

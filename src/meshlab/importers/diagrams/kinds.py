@@ -3,8 +3,6 @@
 `ASSIGNABLE_KINDS` lists the kinds that a user can assign by hand, as in `--as lb=load-balancer`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any

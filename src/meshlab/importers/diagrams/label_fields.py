@@ -1,7 +1,5 @@
 """Extract addresses, CIDRs, sizes, instance types, latency and bandwidth from diagram labels."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterator, Sequence

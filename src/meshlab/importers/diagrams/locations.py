@@ -1,7 +1,5 @@
 """Recognise AWS regions, other clouds, data centres and zones in free text."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Literal

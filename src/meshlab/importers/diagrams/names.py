@@ -1,7 +1,5 @@
 """Parse machine names and roles from labels: master-1, k3s-control-01, Worker Node 2, worker-1..8, 3x worker."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Literal

@@ -1,7 +1,5 @@
 """Extract versions, the CNI, CIDRs, the Vault seal and disabled features from a document's prose."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Detect diagram boxes, such as "master node", that only assign a role to the hosts that their arrows point to."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from meshlab.importers.diagrams.label_fields import find_addresses

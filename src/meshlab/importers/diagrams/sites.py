@@ -3,8 +3,6 @@
 The sources, in order, are the subgraphs that enclose it (called frames), its label and the document's prose.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field, replace
 from functools import cached_property

@@ -1,7 +1,5 @@
 """The nesting of a diagram's elements. A frame is a subgraph, and a box is a node or a subgraph."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """Parse and write Mermaid diagrams without interpreting them. Start at `read` and `Flowchart`."""
 
-from __future__ import annotations
-
 from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
 from meshlab.importers.mermaid.parsers import read
 from meshlab.importers.mermaid.write import write

@@ -1,7 +1,5 @@
 """Parse Mermaid architecture diagrams. Groups become subgraphs; services and junctions become nodes."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.base.errors import Problem

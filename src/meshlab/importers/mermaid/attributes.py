@@ -1,7 +1,5 @@
 """Extract the label from a node's attribute block, `@{ shape: cyl, label: "…" }`, which may span lines."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.importers.mermaid.labels import render_label

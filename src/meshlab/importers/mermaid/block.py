@@ -1,7 +1,5 @@
 """Parse Mermaid block diagrams. Composite blocks become subgraphs; widths and spacers are ignored."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.base.errors import Problem

@@ -3,8 +3,6 @@
 A label has the name, technology and description on separate lines.
 """
 
-from __future__ import annotations
-
 import re
 
 from meshlab.base.errors import Problem

@@ -1,7 +1,5 @@
 """The data model of a parsed diagram: nodes, subgraphs and edges with their line numbers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 

@@ -4,8 +4,6 @@ The grammar follows Mermaid's `flow.jison` and `flowDb.ts`, and a test compares 
 a whole diagram for one invalid statement. This parser skips the statement, or accepts it if it is unambiguous.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Convert a Mermaid label to plain text: strip quotes, markup and icons, and decode entities."""
 
-from __future__ import annotations
-
 import html
 import re
 

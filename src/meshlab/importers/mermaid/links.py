@@ -1,7 +1,5 @@
 """Parse arrows (`-->`, `<-->`, `-.->`, `==>`, `~~~`) and their piped or inline labels."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Select the parser for a Mermaid diagram by its type."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from meshlab.base.errors import InputError

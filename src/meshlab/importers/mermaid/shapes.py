@@ -4,8 +4,6 @@ Mermaid rejects a diagram with a bracket in an unquoted label. It is accepted he
 line.
 """
 
-from __future__ import annotations
-
 import re
 
 from meshlab.importers.mermaid.labels import render_label

@@ -1,7 +1,5 @@
 """Preprocess Mermaid text and detect its diagram type."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from itertools import accumulate

@@ -1,7 +1,5 @@
 """Serialize a `Flowchart` as Mermaid."""
 
-from __future__ import annotations
-
 from meshlab.importers.mermaid.chart import Flowchart
 
 

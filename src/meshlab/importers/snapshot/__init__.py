@@ -4,8 +4,6 @@ Start with `snapshot.Snapshot`. `records` and `health` describe one object, and 
 `meshlab.live.kubernetes_snapshot` fills a snapshot from the API, `files` from exports, and `storage` saves it.
 """
 
-from __future__ import annotations
-
 from meshlab.importers.snapshot.coverage import Coverage, Outcome
 from meshlab.importers.snapshot.health import Health
 from meshlab.importers.snapshot.records import Detail, Record, kubernetes_record, system_record

@@ -4,8 +4,6 @@ An environment value is masked when it is read, and its addresses are the only p
 therefore accept only values that cannot be mistaken for a credential.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterable, Iterator, Mapping
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Reduce a ConfigMap to its Service addresses and a digest, and find the ConfigMaps that a pod reads."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Container, Iterator, Mapping

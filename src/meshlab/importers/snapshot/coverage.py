@@ -3,8 +3,6 @@
 This distinguishes an object that does not exist from one that was not read, for example because access was denied.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """Derive the state of an object from its own status. A missing status is ``unknown``, never ``up``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any, NamedTuple

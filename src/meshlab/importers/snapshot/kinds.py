@@ -1,7 +1,5 @@
 """The kinds of objects that a snapshot holds."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

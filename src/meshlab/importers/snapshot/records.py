@@ -1,7 +1,5 @@
 """The record of one object in a cluster snapshot, with the file or live system that it was read from."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import IntEnum
 from functools import cached_property

@@ -6,8 +6,6 @@ Arguments identify the software that a pod runs, so only those that look like cr
 All other text passes through the same patterns as logs.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Any

@@ -1,7 +1,5 @@
 """Keep what shows how an object changed, before its values are masked and its managed fields are dropped."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from typing import Any

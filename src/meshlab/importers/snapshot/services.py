@@ -1,7 +1,5 @@
 """Resolve the addresses in pod specs to the Services of a snapshot, for imports and for triage."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple

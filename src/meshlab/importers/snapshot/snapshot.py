@@ -3,8 +3,6 @@
 The snapshot also stores its coverage, which is the kinds and namespaces that were read completely.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import cached_property

@@ -3,8 +3,6 @@
 `meshlab.importers.snapshot.files.read_snapshot` loads it. docs/reference/snapshot.md describes the format.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import stat

@@ -1,7 +1,5 @@
 """Advice for a fault, with commands that can be pasted into a shell."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Adapt the catalogue's advice to the quoted error, to the installed version, and to nodes that do not run Talos."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import replace

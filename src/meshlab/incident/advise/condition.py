@@ -1,7 +1,5 @@
 """The condition of a cluster: which components are down or impaired, the effect on quorum, and advice."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import takewhile

@@ -3,8 +3,6 @@
 Log lines never suffice, because they can be old, replayed or about another system.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 

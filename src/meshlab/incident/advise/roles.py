@@ -1,7 +1,5 @@
 """Fit the advice about a machine to what it runs. Advice stays general if the evidence does not show that."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The entries of the fault catalogue; docs/faults.md describes their YAML form."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Signature patterns. RE2 matches in time linear in the text, so no pattern can backtrack."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Read and validate rule files. Every problem is reported with its file and line."""
 
-from __future__ import annotations
-
 import math
 import re
 import shlex
@@ -36,7 +34,7 @@ _CHOICES = {
     "level": LEVELS,
     "confirmed-by": CONFIRMING_STATES,
 }
-_NESTED_TYPES = {"FaultAdvice": FaultAdvice, "Injection": Injection, "InjectedLog | None": InjectedLog}
+_NESTED_TYPES = {FaultAdvice: FaultAdvice, Injection: Injection, InjectedLog | None: InjectedLog}
 _SIGNATURE_LISTS = ("signatures", "recovery", "confirmation")
 _COMMAND_VARIABLES = ("node", "address", "pod", "namespace", "host", "port")
 
@@ -95,7 +93,7 @@ class RuleReader:
             return None
         for name in node:
             if name in field_by_key:
-                values[field_by_key[name].name] = self._parse_value(str(field_by_key[name].type), node, name)
+                values[field_by_key[name].name] = self._parse_value(field_by_key[name].type, node, name)
             else:
                 self._report_unknown(node, name, "key", name, field_by_key)
         for name, field in field_by_key.items():
@@ -103,7 +101,7 @@ class RuleReader:
                 self.report(parent, key, f"{name!r} is required")
         return cls(**values) if len(self.problems) == problem_count else None
 
-    def _parse_value(self, annotation: str, node: Any, key: str) -> Any:
+    def _parse_value(self, annotation: Any, node: Any, key: str) -> Any:
         value = node[key]
         if annotation in _NESTED_TYPES:
             return self._build(_NESTED_TYPES[annotation], node, key)
@@ -111,19 +109,19 @@ class RuleReader:
             if isinstance(value, list):
                 return tuple(self._build(Signature, value, index) for index in range(len(value)))
             self.report(node, key, f"{key!r} must be a list", "start each signature with '- '")
-        elif annotation == "bool":
+        elif annotation is bool:
             if not isinstance(value, bool):
                 self.report(node, key, f"{key!r} must be true or false")
-        elif annotation in ("int", "float"):
+        elif annotation in (int, float):
             if type(value) not in (int, float) or not 0 <= value < math.inf:
                 self.report(node, key, f"{key!r} must be a number, zero or more")
         else:
-            items = value if annotation != "str" and isinstance(value, (list, tuple)) else [value]
+            items = value if annotation is not str and isinstance(value, (list, tuple)) else [value]
             if not all(isinstance(item, str) for item in items):
                 self.report(node, key, f"{key!r} must be text", "put it in single quotes")
             elif key in _CHOICES and value not in _CHOICES[key]:
                 self._report_unknown(node, key, key, value, _CHOICES[key])
-            return value if annotation == "str" else tuple(items)
+            return value if annotation is str else tuple(items)
         return value
 
     def verify(self, events: Collection[str], known: Collection[str]) -> None:

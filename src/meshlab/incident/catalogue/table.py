@@ -1,7 +1,5 @@
 """The fault catalogue: the built-in entries of ``data/faults/`` and the user's rules."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Add the differences from an earlier snapshot, the baseline, to the history of a capture."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

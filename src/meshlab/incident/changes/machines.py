@@ -1,7 +1,5 @@
 """Find changes to machines in their logs and Talos resources: boots, new versions and extra arguments."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

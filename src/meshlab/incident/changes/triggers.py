@@ -4,8 +4,6 @@ A trigger is a change to the failing object, or to something that it needs, shor
 coincidence in time and place, so it does not affect the ranking.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

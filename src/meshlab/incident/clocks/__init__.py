@@ -12,8 +12,6 @@ Terms used in this package:
 - position: a reading encoded so that it sorts correctly across backward steps (see `readings`).
 """
 
-from __future__ import annotations
-
 from meshlab.incident.clocks.clocks import ClockAligner
 from meshlab.incident.clocks.corrected_time import ClockCorrections
 

@@ -5,8 +5,6 @@ assumed to be correct on the other side of the jump. A cut is the time window th
 is the period between two steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from meshlab.incident.clocks.corrected_time import Interval

@@ -5,8 +5,6 @@ rollovers. The usual fallback is UTC: Talos supports only UTC (siderolabs/talos#
 it.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 A stream holds the timestamps of one format in one log, split into stretches at clock jumps and date rollovers.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The time zone of each file of the evidence: the statement's, else UTC where that is certain, else the user's."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Convert local times to Unix times across clock changes, and name the hour that occurs twice."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from itertools import groupby, pairwise

@@ -5,8 +5,6 @@ in two logs become a link, which limits how far apart the two clocks can be. See
 stretches.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterator
 from typing import Any, NamedTuple

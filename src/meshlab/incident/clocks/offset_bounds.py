@@ -4,8 +4,6 @@ An offset is true time minus a clock's reading. Each bound applies at a position
 sorts correctly even if the clock was stepped backward (see `readings`).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise

@@ -4,8 +4,6 @@ A reading's position is its UTC value plus `BACKWARD_STEP_SPACING` for each earl
 sort chronologically, and the remainder of a position gives the reading back.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from itertools import pairwise

@@ -7,8 +7,6 @@ A step is a sudden clock adjustment, a cut is the window that contains it, and a
 steps. The result is one correction per stretch, a section of a log without a backward jump or date rollover.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 

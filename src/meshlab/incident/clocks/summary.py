@@ -4,8 +4,6 @@ A step is a sudden clock adjustment, a cut is the window that contains it, and a
 steps. A link of weight 1 is a heuristic.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from meshlab.base.units import humanize_duration

@@ -7,8 +7,6 @@ A step is considered possible in three cases:
 - The offset is so small that a step from or to the correct time would leave no trace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from meshlab.base.units import humanize_duration

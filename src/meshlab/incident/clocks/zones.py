@@ -1,7 +1,5 @@
 """Parse user-supplied time zones such as ``+02:00`` and ``Europe/Berlin``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta, timezone, tzinfo

@@ -4,8 +4,6 @@ Collection must work on a badly broken cluster. Sources are therefore queried co
 own timeout, and failures are recorded in the manifest.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections import Counter

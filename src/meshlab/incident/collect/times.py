@@ -1,7 +1,5 @@
 """Formatting of Unix times."""
 
-from __future__ import annotations
-
 import math
 from datetime import UTC, datetime
 

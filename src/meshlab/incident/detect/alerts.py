@@ -4,8 +4,6 @@ Only meshlab's rules are known well enough to say which service an alert concern
 the timeline.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A burst is one occurrence of a problem: related rows that follow each other clos
 or at a row that shows recovery.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """The state of the cluster when the evidence was captured: one check for each object of its snapshot."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Certificate failures that take more than one line to diagnose."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.base.units import humanize_duration

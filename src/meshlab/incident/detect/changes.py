@@ -1,7 +1,5 @@
 """Detect changes to the cluster: deployments, configuration, upgrades, etcd membership and instances."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import pairwise
 

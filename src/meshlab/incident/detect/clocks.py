@@ -1,7 +1,5 @@
 """Detect clock skew, clock steps and certificates that are rejected as not yet valid."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.base.units import humanize_duration

@@ -1,7 +1,5 @@
 """Detect connectivity failures: missing routes, unreachable destinations, lost Omni links and DNS errors."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

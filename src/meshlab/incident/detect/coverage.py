@@ -4,8 +4,6 @@ A cluster can be called healthy only if nothing important went unread. This modu
 checked, those outside the evidence, and gaps: objects that should be there but could not be read.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

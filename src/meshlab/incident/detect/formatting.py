@@ -1,7 +1,5 @@
 """Format names, counts and times for the text of findings."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Sequence

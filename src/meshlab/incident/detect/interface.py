@@ -5,8 +5,6 @@ a fault, symptom or event in the rows and reports it as a finding. Helpers for o
 too.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from bisect import bisect_left, bisect_right

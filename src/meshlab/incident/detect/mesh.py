@@ -3,8 +3,6 @@
 KubeSpan is the WireGuard mesh of Talos, with one tunnel between each pair of machines.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Detect gaps in Prometheus metrics, and exclude metrics that mix several clusters."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

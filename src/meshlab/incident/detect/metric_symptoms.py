@@ -4,8 +4,6 @@ Each row summarizes a run of samples that lasts `took` seconds. Its keys ``low``
 minimum, maximum and last value.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from itertools import pairwise

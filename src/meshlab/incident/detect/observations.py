@@ -1,7 +1,5 @@
 """Convert the events and unhealthy intervals of a recording into findings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Detect path MTU limits and one-way packet loss from pings and packet captures."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Read the fields of rows defensively: in a corrupt log, a numeric field can hold anything."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 

@@ -4,8 +4,6 @@ Vault and etcd serve while any member is active or has a leader. They are down o
 because an export can lack the healthy ones. A sample stands for half a step before and after it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise

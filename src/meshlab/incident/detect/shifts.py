@@ -1,7 +1,5 @@
 """Report the series that left their baseline, with one finding for each component and period."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Sequence
 

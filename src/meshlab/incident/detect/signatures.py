@@ -4,8 +4,6 @@ A signature is a set of patterns that identifies a known fault. There is one fin
 burst, where a burst is a series of matching lines without a long pause.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from bisect import bisect_right

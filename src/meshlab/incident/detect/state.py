@@ -1,7 +1,5 @@
 """Summarize the last known cluster state: Raft members, leaders, seal status and log coverage."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Identify the node or pod behind a component, for use in commands."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.incident.detect.interface import Evidence

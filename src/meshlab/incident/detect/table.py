@@ -1,7 +1,5 @@
 """Run the detectors: the catalogue's signatures, and Python rules for logic that spans several lines."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Build the observed timeline of an incident from its rows and findings."""
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections import defaultdict

@@ -4,8 +4,6 @@ An edited episode keeps the original as `EpisodeSummary.automatic`, so the edits
 without analysing the evidence again.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import asdict, replace

@@ -1,7 +1,5 @@
 """Resolve the operator's ``file:line`` references against an incident's stored evidence."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Create edits from user input, for the Python API and the command line."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Find the episode that each edit belongs to, after the evidence may have been analysed again or replaced."""
 
-from __future__ import annotations
-
 import json
 from hashlib import sha256
 

@@ -1,7 +1,5 @@
 """The data of the operator's edits. It names causes and episodes by content, since a reanalysis renumbers them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any

@@ -4,8 +4,6 @@ A statement is the `EpisodeEdits` of a period that the operator chose. Times wit
 period, and a time of day is on the date that brings it closest to the period.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Read and write ``edits.json`` and ``statement.yaml``. No analysis changes them, so the edits outlast a reanalysis."""
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Look up the findings that another finding can have caused, by kind, component and time."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """The entries of an incident's timeline that are no findings: alerts, and the team's notes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

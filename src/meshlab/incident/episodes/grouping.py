@@ -1,7 +1,5 @@
 """Group signals into episodes, split by quiet gaps, boots and recovery."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Select the repeated and last lines of a failing program's log, at any level."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

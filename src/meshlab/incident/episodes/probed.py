@@ -1,7 +1,5 @@
 """Classify the signals of a recording by its probes, which show directly when the cluster was healthy."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

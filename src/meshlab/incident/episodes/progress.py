@@ -10,8 +10,6 @@ Progress refutes only a stall. A disk can fill up or fail, and a thread can cras
 | Any other | Resolved only if it ended with an outage. It is never made background. |
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The period and the findings of the episode that a summary has selected."""
 
-from __future__ import annotations
-
 import math
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Select one episode of a diagnosis. A stored incident need not be parsed again for that."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Decide for each finding and each unusual error whether it has recovered, and whether it is background."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The signs of a failure that are too brief or too vague to form an episode, but that a headline must not deny."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.incident.parse.parsers.fallback import guess_level

@@ -1,7 +1,5 @@
 """Read the alert from which a triage starts, and find its subject."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path

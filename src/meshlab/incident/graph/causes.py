@@ -1,7 +1,5 @@
 """Follow the dependencies of failing objects to their root causes."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence

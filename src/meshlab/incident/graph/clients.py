@@ -1,7 +1,5 @@
 """Find the Services that workloads are configured to call, and those that their logs fail to reach."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

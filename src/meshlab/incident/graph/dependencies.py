@@ -4,8 +4,6 @@ An object depends on another only if that can explain how it fails. A pod that c
 depend on a failing etcd member.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence

@@ -3,8 +3,6 @@
 Such pods stay in the API for months, so they count only if they are recent and nothing has succeeded since.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Limit a diagnosis to a namespace or an object, and to what it depends on."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from meshlab.base.messages.suggestions import suggest_names

@@ -1,7 +1,5 @@
 """A failing object, its explanation, and the root causes that follow from them."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Assign each log to the object that wrote it, and read its last errors."""
 
-from __future__ import annotations
-
 import math
 import re
 from bisect import bisect_right

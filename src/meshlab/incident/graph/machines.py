@@ -1,7 +1,5 @@
 """Explain failing nodes, machines, Talos services and other parts of the platform."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Name the fault that an object's own message states."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Choose the logs that can explain a snapshot, so that the triage of a running cluster reads no others."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from itertools import islice

@@ -3,8 +3,6 @@
 kubectl prints an object in several forms, each with other fields. Lookups use all of them.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import Counter, defaultdict

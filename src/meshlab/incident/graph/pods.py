@@ -1,7 +1,5 @@
 """Explain why a pod fails, from its own status, events and logs."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Refute a warning Event by the later progress of its object: created, scheduled, started or Ready."""
 
-from __future__ import annotations
-
 from meshlab.base.parsing.coercion import as_number, dig
 from meshlab.importers.snapshot import Record
 from meshlab.importers.snapshot.health import replica_counts, unix_time

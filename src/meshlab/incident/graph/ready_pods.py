@@ -10,8 +10,6 @@ all lines of a log that share a template. There are two passes:
 Healthy pods log errors too. Known harmless messages and long-standing errors therefore do not count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Find the errors and failed requests that a log is still repeating when it ends."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterator

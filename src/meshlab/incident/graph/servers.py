@@ -1,7 +1,5 @@
 """Judge the failures of clients whose servers appear healthy or were not checked."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Healthy clusters have such references too: a leftover Service, or a variable tha
 failure if it cannot be intended, or if a client is seen to fail on it. The others are only listed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from difflib import get_close_matches

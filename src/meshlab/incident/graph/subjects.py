@@ -1,7 +1,5 @@
 """Find the status check of the object that a log line is about, and whether that object has recovered since."""
 
-from __future__ import annotations
-
 import math
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """Find the failing pods, controllers and claims, including those that their own status shows as healthy."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator

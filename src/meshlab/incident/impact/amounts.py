@@ -4,8 +4,6 @@ A rising rate looks like a counter, and reading one as the other is wrong by ord
 prove a counter: only a name or the statement does. They can rule one out, because a counter falls only at a restart.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The states of each chain's Service, from those of its replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby, pairwise
 from typing import NamedTuple

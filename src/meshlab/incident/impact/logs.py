@@ -1,7 +1,5 @@
 """The outages that log lines prove. A service without such lines has an unknown state."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Estimate the requests that never reached a proxy, from a sudden drop in those that it counted."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from meshlab.model.states import DOWN_SHARE

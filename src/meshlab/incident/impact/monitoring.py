@@ -1,7 +1,5 @@
 """The states of services according to metrics, meshlab's own alerts and the probes of a recording."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.incident.impact.spans import Source, Span

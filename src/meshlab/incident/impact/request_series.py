@@ -1,7 +1,5 @@
 """Choose the series that show what the users of each service saw: the stated ones, or else the usual ones."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The requests of a service that failed, as its counters, an error ratio or probes measured them."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The stored samples of the series that can show what users saw."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The series that a statement names as the record of what the users of a service saw."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass

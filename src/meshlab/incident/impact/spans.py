@@ -9,8 +9,6 @@ At each time, the most direct source that knows the state decides (see `Source`)
   disagreement.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace

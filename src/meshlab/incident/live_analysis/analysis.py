@@ -3,8 +3,6 @@
 The subprocess reads the samples file, and prints the current state as one JSON document per line.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -3,8 +3,6 @@
 The observer cannot distinguish a cluster outage from the loss of its own connection, so these are left out.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import pairwise
 

@@ -3,8 +3,6 @@
 Everything is JSON data, because it is computed and displayed in different processes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

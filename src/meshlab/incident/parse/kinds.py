@@ -3,8 +3,6 @@
 A kind names an event independently of the program that logged it. "Chain node" means a blockchain node.
 """
 
-from __future__ import annotations
-
 KINDS: dict[str, str] = {
     # raft and membership
     "election": "a member became leader",

@@ -3,8 +3,6 @@
 A routine line took the fast path in `parsers.shapes`. Its message and fields are parsed on demand.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Regular expressions that are compiled on first use. The parsers have hundreds, and one log needs few of them."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, AnyStr, cast
 

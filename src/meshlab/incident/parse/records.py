@@ -6,8 +6,6 @@ whose layout ("shape") has been seen before take the fast path in `parsers.shape
 message and fields.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Parse log timestamps and durations, tracking whether the time zone, year or date is missing."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, date, datetime
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Count the exceptions of parsers, and discard implausible timestamps and durations."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 

@@ -4,8 +4,6 @@ The object graph gives the order. A fault from the logs takes the place of a roo
 object or something it depends on, no later check refutes it, and it explains more than the object's own words.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import groupby, islice

@@ -5,8 +5,6 @@ once, however many nodes and logs repeat it. The weights are estimates, so `Hypo
 causes: show `Hypothesis.confidence` to users.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Build the scenario of a logged cause: the catalogue's example, moved to the finding's components and time."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Turn the faults of a statement into a scenario, and the faults of a scenario into those of a statement."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Recommended actions, and the advice of a ranking as such actions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Literal

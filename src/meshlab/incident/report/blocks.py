@@ -1,7 +1,5 @@
 """A post-mortem report as data, and the anonymisation of the accounts in it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Show a chat message as plain text. Slack's markup is described at https://api.slack.com/reference/surfaces/formatting."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.base.masking.text import mask_text

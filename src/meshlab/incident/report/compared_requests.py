@@ -5,8 +5,6 @@ close throughout, which tests the size and the time of the failures at once. Tim
 neither side.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from dataclasses import dataclass, replace

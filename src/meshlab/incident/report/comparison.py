@@ -4,8 +4,6 @@ Only times at which the evidence shows a state are compared. So a predicted outa
 evidence has a gap, and an outage of the right length at another time is not explained.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple

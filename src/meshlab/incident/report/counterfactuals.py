@@ -9,8 +9,6 @@ the loss without the change minus the loss with it. A chain's loss is its failed
 service its downtime. `savings.py` ranks and formats the results.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Carry an incident's faults over to another design, and find what speaks against that design."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Build the post-mortem report of any incident: two pages, an appendix, and the text of every citation."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from meshlab.base.reporting.blocks import Section, Sentence

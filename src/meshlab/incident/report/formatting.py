@@ -1,7 +1,5 @@
 """Format times and ranges for the report."""
 
-from __future__ import annotations
-
 import math
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """A post-mortem as HTML: one file, whose citations link to the quoted log lines in its appendix."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from meshlab.base.reporting.blocks import Document, Link

@@ -1,7 +1,5 @@
 """Make an original log line readable as a quote."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -3,8 +3,6 @@
 The pages have what was measured or stated. Their only prediction is one recommended change, among the actions.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """A post-mortem as Markdown."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from os.path import relpath

@@ -4,8 +4,6 @@ There is no browser to ask, so heights are estimated in lines of text. The const
 ``report.css``, on Letter paper, which is shorter than A4, in a wide font. A test prints the pages and counts them.
 """
 
-from __future__ import annotations
-
 import math
 import unicodedata
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ It probes pods through the Kubernetes API. A pod that no API server reaches is t
 clients are served.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import combinations
 

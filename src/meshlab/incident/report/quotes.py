@@ -1,7 +1,5 @@
 """Read the lines that a page cites from the incident's masked copies."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path

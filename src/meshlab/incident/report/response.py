@@ -1,7 +1,5 @@
 """The times to detect, respond and recover. Each is unknown unless the evidence or the statement shows it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Rank the counterfactuals of an incident by what they save, and describe them for the report."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from itertools import compress

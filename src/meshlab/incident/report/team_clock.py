@@ -1,7 +1,5 @@
 """Times as the team reads them: in its own zone, and no more precise than the incident needs."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

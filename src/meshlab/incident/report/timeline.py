@@ -1,7 +1,5 @@
 """The timeline of an incident, and the choice of its entries for the two pages."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from itertools import chain, pairwise, zip_longest

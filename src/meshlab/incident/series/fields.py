@@ -1,7 +1,5 @@
 """Extract the numeric fields of a log line, without knowing its format."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.base.units import parse_go_duration

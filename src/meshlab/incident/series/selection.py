@@ -1,7 +1,5 @@
 """Select the shifts that are worth showing: the strongest of each period, unless a logged fault explains them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S

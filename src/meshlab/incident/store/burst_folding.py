@@ -1,7 +1,5 @@
 """Collapse bursts of similar log lines into their first line and a count."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable

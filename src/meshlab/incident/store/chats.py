@@ -7,8 +7,6 @@ Each stored message is on the line that it had in the export, so a citation is v
 again gives the same messages.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import re

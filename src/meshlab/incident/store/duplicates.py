@@ -4,8 +4,6 @@ Talos repeats a message in dmesg, the logs ``kernel``, ``machined`` and ``contro
 the history of a service, each with its own timestamp.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 

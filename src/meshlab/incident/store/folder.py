@@ -4,8 +4,6 @@ An analysis runs in a stage, and is committed whole. The stored evidence only gr
 statement belong to the user. Every other file is derived, and is replaced unless the user has changed it.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Collection, Iterable

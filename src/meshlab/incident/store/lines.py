@@ -1,7 +1,5 @@
 """The original text of a line, for quoting. Secrets were masked when the file was copied."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable

@@ -8,8 +8,6 @@ they know, so the rest is inferred:
 - The zone is the entry's own, else the last one that the file states, else the caller's.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Infer the machine and program that wrote a file, or one section of a cluster dump."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 People save a log, a chat or a list of pages again later, and the copies overlap. The files stay whole.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Hashable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The normalized evidence row that detectors consume, and its JSON Lines serialization."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Find the recording among the ingested files, and relate it to the logs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Read the messages of a Slack export, and recognise its files that describe people and channels."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ The log parsers find objects anywhere, also between log lines, and cite the same
 kubectl output also pass through `parse_export`, which adds their Events and determines the coverage of their lists.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace

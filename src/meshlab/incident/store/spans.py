@@ -1,7 +1,5 @@
 """The period that each log covers, and when the evidence was captured."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection
 from pathlib import Path

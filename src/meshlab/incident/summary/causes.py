@@ -1,7 +1,5 @@
 """The ranked causes of an episode, with their lines, triggers and advice."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """What the evidence shows, whichever episode is selected: files, clocks, the state at capture and chain replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

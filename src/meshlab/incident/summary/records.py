@@ -1,7 +1,5 @@
 """The summary of an incident and its episodes. It is stored as ``gathered.json``, and printed with ``--json``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 

@@ -3,8 +3,6 @@
 A key that a record does not know is ignored, and one that an earlier release did not write has its default.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import MISSING, Field, fields, is_dataclass
 from functools import cache

@@ -1,7 +1,5 @@
 """What the operator wrote or stated about an episode."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime

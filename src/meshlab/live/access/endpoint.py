@@ -1,7 +1,5 @@
 """Access through control-plane nodes that proxy Talos calls, as with `talosctl --endpoints`."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

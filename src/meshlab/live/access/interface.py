@@ -1,7 +1,5 @@
 """The protocol that access methods implement."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from meshlab.live.target import ReachRule, Target

@@ -4,8 +4,6 @@ One `ssh` process per machine forwards the etcd, Talos and Kubernetes ports. Eac
 loopback address, so port numbers are unchanged.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 import subprocess

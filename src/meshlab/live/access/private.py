@@ -1,7 +1,5 @@
 """Direct access to cluster addresses, over a VPN, peering or local network."""
 
-from __future__ import annotations
-
 from meshlab.live.target import ReachRule, Target
 
 

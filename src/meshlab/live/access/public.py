@@ -1,7 +1,5 @@
 """Access through the public addresses of EC2 instances, which change after a stop and start."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

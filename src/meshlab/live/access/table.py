@@ -1,7 +1,5 @@
 """Registry of access methods, keyed by ``reach.by`` in a target file."""
 
-from __future__ import annotations
-
 from meshlab.live.access.endpoint import EndpointAccess
 from meshlab.live.access.interface import AccessMethod
 from meshlab.live.access.jump import JumpHostAccess

@@ -1,7 +1,5 @@
 """A cluster's objects in S3: compare-and-swap with the If-Match and If-None-Match headers, and file transfers."""
 
-from __future__ import annotations
-
 import os
 import time
 from dataclasses import dataclass, replace

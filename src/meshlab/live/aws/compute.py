@@ -1,7 +1,5 @@
 """EC2 operations on AMIs, launch templates and instances."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Explicit AWS access keys, including the emulator's key in the target directory."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Route 53 private hosted zones with a single A record at the apex."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any

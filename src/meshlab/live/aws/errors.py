@@ -1,7 +1,5 @@
 """Classify AWS error codes by how the caller should recover."""
 
-from __future__ import annotations
-
 import re
 from enum import StrEnum
 

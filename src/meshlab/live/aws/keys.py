@@ -1,7 +1,5 @@
 """KMS keys for disk encryption and Vault auto-unseal, and the IAM role that may use only the unseal key."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

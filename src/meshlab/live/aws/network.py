@@ -4,8 +4,6 @@ Each create function documents how to recover from a lost response: by client to
 retry, or by searching for the tags.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

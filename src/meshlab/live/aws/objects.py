@@ -1,7 +1,5 @@
 """Immutable records of AWS resources, with the attributes that provisioning needs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any

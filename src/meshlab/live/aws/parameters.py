@@ -6,8 +6,6 @@ is ignored if it was assigned another. Only one of several concurrent writers su
 reference of `PutParameter`.
 """
 
-from __future__ import annotations
-
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.aws.session import AwsSession
 from meshlab.model import LiveError

@@ -1,7 +1,5 @@
 """Check permissions with the IAM policy simulator, for calls that have no dry run."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 

@@ -3,8 +3,6 @@
 The provenance tag ``[S]`` marks a price that comes from a cited source.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Auto Scaling groups that hold at most one instance, which the caller launches and attaches."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime

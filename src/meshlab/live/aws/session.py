@@ -1,7 +1,5 @@
 """Create boto3 clients and send all AWS calls, with safe retries and classified errors."""
 
-from __future__ import annotations
-
 import math
 import os
 import random

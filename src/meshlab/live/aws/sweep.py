@@ -1,7 +1,5 @@
 """Find AWS resources by tag or ID, and verify that a destroyed cluster left none behind."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Read incident evidence from AWS: CloudTrail events, Auto Scaling activities and instance status."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import closing, nullcontext
 from datetime import datetime

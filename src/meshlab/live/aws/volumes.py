@@ -1,7 +1,5 @@
 """Read an instance's EBS root volume and modify it while in use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, fields
 from typing import Any, NamedTuple

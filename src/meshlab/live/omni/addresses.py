@@ -1,7 +1,5 @@
 """Resolve any address of a machine to its Omni machine ID."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

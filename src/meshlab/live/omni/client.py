@@ -1,7 +1,5 @@
 """A gRPC client for Omni's resources, logs, credentials and join tokens."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, date, datetime, timedelta

@@ -3,8 +3,6 @@
 Settings are written first, then machines are allocated, and deletions come last.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Literal

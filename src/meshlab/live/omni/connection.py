@@ -1,7 +1,5 @@
 """A gRPC channel to Omni."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

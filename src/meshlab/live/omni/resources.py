@@ -1,7 +1,5 @@
 """The Omni resource types, labels and annotations that meshlab uses."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from meshlab.live.talos.resources import ResourceType

@@ -1,7 +1,5 @@
 """Create and verify SideroV1 signatures, the OpenPGP scheme that authenticates Omni requests."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import json

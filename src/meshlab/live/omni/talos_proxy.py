@@ -4,8 +4,6 @@ Operators may make calls such as reads and reboots. Omni manages configuration, 
 rejects those calls with ``PERMISSION_DENIED``.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.live.errors import NoRouteError

@@ -3,8 +3,6 @@
 Tests compare the result with omnictl when it is installed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

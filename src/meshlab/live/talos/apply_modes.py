@@ -4,8 +4,6 @@ Source: v1.13.9 ``internal/app/machined/pkg/runtime/v1alpha1/v1alpha1_runtime.go
 ``cluster`` and every separate document apply without a reboot.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """gRPC channels to the Talos API, with deadlines and error translation."""
 
-from __future__ import annotations
-
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence

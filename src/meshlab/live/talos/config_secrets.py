@@ -3,8 +3,6 @@
 A patch can put a secret anywhere, so a value is hidden unless its setting is known to be public.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Any

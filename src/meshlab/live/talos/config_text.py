@@ -4,8 +4,6 @@ Loading and dumping would change handwritten values, because Talos decodes a sca
 mode ``0644`` is octal, and the label ``1.10`` is a string.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

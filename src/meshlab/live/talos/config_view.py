@@ -1,7 +1,5 @@
 """Read settings from a machine config, regardless of which document defines them."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping
 from typing import Any, Literal

@@ -1,7 +1,5 @@
 """Evaluate ``machine.install.diskSelector`` as Talos does (v1.14.1, ``InstallConfig.DiskMatchExpression``)."""
 
-from __future__ import annotations
-
 import operator
 import re
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """The exception for failed Talos API calls."""
 
-from __future__ import annotations
-
 from meshlab.base.errors import LiveError
 
 

@@ -1,7 +1,5 @@
 """Validate an etcd backup: a snapshot with a trailing hash, or a member's raw database file."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The system extensions that a Talos machine runs, and the Image Factory schematics that name them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A fingerprint is the base64 SHA-256 of the SubjectPublicKeyInfo (siderolabs/cryp
 changes on every boot, because the machine generates a new certificate.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

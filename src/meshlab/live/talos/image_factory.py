@@ -4,8 +4,6 @@ Source: siderolabs/image-factory 03bd46f7, ``pkg/schematic/schematic.go``. A sch
 as Go writes it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Sequence

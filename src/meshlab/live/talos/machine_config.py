@@ -1,7 +1,5 @@
 """Generate a machine config as ``talosctl gen config`` does for the cluster's Talos minor version."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import reduce
 from typing import Any

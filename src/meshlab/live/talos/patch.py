@@ -1,7 +1,5 @@
 """Apply patches to the text of a machine config. `meshlab.model.spec.patch_merge` has the rules."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from meshlab.base.errors import InputError

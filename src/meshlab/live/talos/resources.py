@@ -4,8 +4,6 @@ Talos and Omni expose their state as COSI (Common Operating System Interface) re
 that ``talosctl get`` prints.
 """
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field

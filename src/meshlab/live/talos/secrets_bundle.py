@@ -1,7 +1,5 @@
 """A cluster's secrets bundle, compatible with ``talosctl gen secrets``, and the stages of CA rotation."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import secrets

@@ -7,8 +7,6 @@ service reads it. ``controllers/block`` leaves a volume alone once it is ready.
 at once, although etcd listens on the new address only after a boot.
 """
 
-from __future__ import annotations
-
 import re
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """The configurable settings of a Talos cluster and its nodes. All others keep their Talos defaults."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal

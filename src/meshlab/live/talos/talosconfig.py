@@ -1,7 +1,5 @@
 """Read, write and issue talosconfig files, which hold a client's endpoints and credentials."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ gRPC connects to a private local endpoint (`tunnel_endpoint.py`). Each connectio
 connection to the machine. All tunnels share one thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import socket

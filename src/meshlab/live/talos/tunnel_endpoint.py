@@ -1,7 +1,5 @@
 """The local end of a `TlsTunnel`. Whoever connects to it acts with the tunnel's credentials, so it is private."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Read how a machine config formats and encrypts each volume, in either layout."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

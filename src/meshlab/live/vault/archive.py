@@ -4,8 +4,6 @@ The format (hashicorp/raft-snapshot) is a gzipped tar of ``meta.json``, ``state.
 data in ``state.bin`` is encrypted with Vault's keys.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """Vault over the user's own `hvac.Client`: every request goes through that client's adapter."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

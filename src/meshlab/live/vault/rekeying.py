@@ -7,8 +7,6 @@ disabled); hashicorp/vault, ``sys/rekey`` and ``sys/rekey-recovery-key``. Both a
 ``require_verification``.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """HTTP transport for Vault, either direct or over caller-supplied connections such as port forwards."""
 
-from __future__ import annotations
-
 import ssl
 import time
 from collections.abc import Callable

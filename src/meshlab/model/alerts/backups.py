@@ -1,7 +1,5 @@
 """The alerts on the CronJobs that back up etcd and Vault. They read kube-state-metrics, through any job."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.base.units import humanize_duration

@@ -1,7 +1,5 @@
 """The rules that tell whether each replica follows its chain, and whether a Service has enough that do."""
 
-from __future__ import annotations
-
 import csv
 import json
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The alerts on the free space of the chains' volumes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from meshlab.model.alerts.chains import get_replica_labels, has_metrics

@@ -1,7 +1,5 @@
 """What each alert says about the state of a service, for reading an incident's pages."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from meshlab.model.alerts.rules import (

@@ -1,7 +1,5 @@
 """The alerts on etcd's members."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from meshlab.base.units import humanize_duration

@@ -1,7 +1,5 @@
 """The alerts on forks that a chain's client lacks."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from datetime import UTC

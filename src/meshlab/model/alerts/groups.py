@@ -1,7 +1,5 @@
 """Collect a cluster's rules into the groups of a Prometheus rule file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What all rules share: their labels, their durations, and the builders of alerts and selectors."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """The alerts on sites that Prometheus no longer reaches."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The alerts on Vault's servers and its certificate."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

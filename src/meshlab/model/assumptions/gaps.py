@@ -4,8 +4,6 @@ A gap is a note in `Component.gaps` that marks a value as assumed, typically by 
 ``FIELD: reason``, and covers that one field. The reason is only for people.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 `Machine.observed` names the values that were read: ``labels.KEY``, ``taints.TAINT`` or one of `HARDWARE`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 from typing import Any

@@ -4,8 +4,6 @@ A profile describes how one kind of software or storage driver behaves when pods
 that provide one service together.
 """
 
-from __future__ import annotations
-
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.assumptions.scope import ADMISSION, compute_scope
 from meshlab.model.components import Workload

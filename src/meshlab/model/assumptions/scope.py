@@ -4,8 +4,6 @@ A gap is a "key: reason" note about information that an import lacked. Gaps that
 stored in the `gaps` field of the Kubernetes API service, under the keys defined here.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

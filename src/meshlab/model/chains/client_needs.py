@@ -4,8 +4,6 @@ A pod runs one client, or an execution and a consensus client, in that order. A 
 deploys and whose limits it sets. An imported one keeps the limits of its containers.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Mapping

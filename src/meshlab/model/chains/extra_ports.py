@@ -1,7 +1,5 @@
 """Keep a workload's `extra-ports` away from the ports that applications must not reach."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """How the files of a chain replica are stored in a ConfigMap, and which files cannot be."""
 
-from __future__ import annotations
-
 import gzip
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The public halts of a chain's main network. No design prevents one, so they are not the cluster's downtime."""
 
-from __future__ import annotations
-
 import csv
 from dataclasses import dataclass
 from datetime import date

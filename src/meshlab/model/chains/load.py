@@ -11,8 +11,6 @@ steeply near the limit, and a short overload can then outlast its cause.
 These are the inputs of the request model. Whether a chain survives a loss is decided by `simulate.verdict`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ A replica is one node of a blockchain: a StatefulSet with one pod, pinned to the
 and machine identify it. Its "head" is its latest block.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace

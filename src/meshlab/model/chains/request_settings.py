@@ -5,8 +5,6 @@ The callers' settings belong to the whole Service, so any of its workloads can s
 timeout and the lowest objectives apply, and otherwise the first workload's value.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Each public function answers for the whole Service of the workload that it is gi
 machine of each replica, or an empty string if the spec states none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import date
 

@@ -4,8 +4,6 @@ A `ChainDeployment` describes how meshlab runs a chain's node. Each of its `cont
 or Lighthouse.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass

@@ -18,8 +18,6 @@ as a multiple of the network's block rate.
 (pauses, stray samples, the end of a catch-up), and joins equal states into intervals.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace

@@ -1,7 +1,5 @@
 """The components of a cluster, as frozen dataclasses. Each has a name that is unique in its topology."""
 
-from __future__ import annotations
-
 from meshlab.model.components.base import AssumedValue, Component, Reliability, is_specified
 from meshlab.model.components.machines import Disk, Host, Machine, MachineGroup, Medium
 from meshlab.model.components.network import (

@@ -1,7 +1,5 @@
 """What all components share: a name, a reliability, and a record of the values that an import assumed."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from dataclasses import field as dataclass_field
 from functools import lru_cache

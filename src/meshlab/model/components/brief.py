@@ -1,7 +1,5 @@
 """The short form in which a component prints. It leaves out whatever may hold a secret, such as patches and URLs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

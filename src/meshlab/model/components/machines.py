@@ -1,7 +1,5 @@
 """Talos nodes with their disks, and the hypervisors and groups that they belong to."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar, Literal
 

@@ -1,7 +1,5 @@
 """Network components: links, KubeSpan, load balancers and firewalls."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar, Literal
 

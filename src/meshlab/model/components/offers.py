@@ -1,7 +1,5 @@
 """A server that can be rented or bought."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

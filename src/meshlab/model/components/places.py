@@ -1,7 +1,5 @@
 """Where machines are: sites, their zones and their connections to the internet."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar, Literal
 

@@ -1,7 +1,5 @@
 """The services that run the cluster: Omni, KMS, the image registry, the Raft groups and the Kubernetes API."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar, Literal
 

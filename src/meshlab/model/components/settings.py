@@ -1,7 +1,5 @@
 """The settings of a cluster as a whole: versions, control plane, networks and planning tables."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Workloads: sets of identical pods, with their requests, volumes and scheduling rules."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import ClassVar, Literal
 

@@ -1,7 +1,5 @@
 """The dependencies of a topology, each with its source."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 from typing import NamedTuple

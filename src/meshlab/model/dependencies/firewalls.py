@@ -1,7 +1,5 @@
 """Which connections between machines the firewalls allow. Where an address is unknown, a rule is taken to match."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Hashable
 from functools import lru_cache

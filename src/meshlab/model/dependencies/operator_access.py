@@ -1,7 +1,5 @@
 """What an outage of the management plane means for operators."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from meshlab.model.topology import Topology

@@ -10,8 +10,6 @@ The rule takes for granted that each service has enough ready pods. `model.healt
 serves both, so conditions are combined with `_all_of`, `_any_of` and `_at_least` instead of ``and`` and ``or``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Hashable, Iterable, Sequence
 from typing import NamedTuple, Protocol
 

@@ -10,8 +10,6 @@ On EC2         The security group that all instances share, and a Talos firewall
 A NAT is not counted as a filter, because the spec does not say which ports it forwards.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """The inbound rules that a spec states for a machine, and those that its operators, chain nodes and pods need."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from ipaddress import ip_network

@@ -5,8 +5,6 @@ SideroLink's interfaces. Since Talos 1.10 it also runs before destination NAT, a
 but only for packets to one of the machine's own addresses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import reduce

@@ -1,7 +1,5 @@
 """Who bills a machine, and in which region."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from meshlab.model.components import Machine

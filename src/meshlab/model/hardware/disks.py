@@ -1,7 +1,5 @@
 """Select the disks that store a machine's workload data."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

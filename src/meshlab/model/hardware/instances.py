@@ -1,7 +1,5 @@
 """The sizes of cloud instance types, from data/instances.csv."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import cache

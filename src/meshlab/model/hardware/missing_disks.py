@@ -1,7 +1,5 @@
 """Find the data disks of a spec that a running machine no longer has."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from meshlab.model.components import Machine

@@ -1,7 +1,5 @@
 """Assign the local volumes of Vault and the chain nodes to disks, for capacity, review and provisioning."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 

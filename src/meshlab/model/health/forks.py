@@ -7,8 +7,6 @@ Otherwise a chain that is down anyway hides every difference.
 A `ForkReadiness` assesses one client's image. Its `missed` rows are the forks that the image lacks, earliest first.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from datetime import UTC, date, datetime

@@ -4,8 +4,6 @@ This is the only comparison of speeds. `review` and `capacity` report its result
 it into outages for `fail`, `availability` and `simulate`.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

@@ -6,8 +6,6 @@ of the components' states. The formulas are monotone: a further failure never re
 subclass of `Conditions` for one of these uses.
 """
 
-from __future__ import annotations
-
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence

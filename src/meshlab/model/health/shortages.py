@@ -5,8 +5,6 @@ A `Load` compares one disk, interface or uplink with the needs of its `users`, w
 of a site's route to the internet, and works while any of its components does.
 """
 
-from __future__ import annotations
-
 from meshlab.base.errors import InputError
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.health.loads import Load, list_loads, list_slow_uplinks

@@ -9,8 +9,6 @@ shares are intermittent stalls, which only the simulator has. contributing/valid
 real etcd.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import NamedTuple
 

@@ -6,8 +6,6 @@ to another site. A `routed` link is a private route; any other link between site
 Chain nodes also need an uplink that is fast enough; see `meshlab.model.health.shortages`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterator, Sequence
 

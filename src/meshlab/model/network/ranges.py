@@ -1,7 +1,5 @@
 """Set operations on address ranges, which are written as CIDRs of either IP version."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
 from functools import lru_cache

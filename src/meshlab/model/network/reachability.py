@@ -1,7 +1,5 @@
 """Decide whether machines can connect, directly or over KubeSpan, and over which links, when nothing has failed."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Callable, Hashable, Iterable
 from itertools import combinations, combinations_with_replacement, product

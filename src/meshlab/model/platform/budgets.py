@@ -3,8 +3,6 @@
 They follow pkg/controller/disruption and pkg/registry/core/pod/storage/eviction.go of Kubernetes 1.34.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

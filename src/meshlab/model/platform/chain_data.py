@@ -4,8 +4,6 @@ A mode, such as ``full`` or ``archive``, says roughly how much a node keeps. A c
 kind of `History`, which has a `usual` amount and is `complete_in` some modes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Mapping

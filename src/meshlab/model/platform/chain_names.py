@@ -1,7 +1,5 @@
 """The names of a chain's replicas and of their pods."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Collection, Mapping

@@ -11,8 +11,6 @@ A "designed" chain is one that meshlab deploys, as opposed to one that was impor
 Get the Services from ``topology.platform.chain_services``, or one from ``topology.platform.get_service(workload)``.
 """
 
-from __future__ import annotations
-
 import csv
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace

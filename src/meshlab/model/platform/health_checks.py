@@ -1,7 +1,5 @@
 """Conditions on Kubernetes objects that must hold before maintenance takes a node down, written in CEL."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

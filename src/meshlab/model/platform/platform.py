@@ -4,8 +4,6 @@ A `PlatformProfile` describes how one kind of software or storage driver, such a
 fail. A `ChainService` is the Kubernetes Service in front of the workloads of one blockchain.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ a StatefulSet does not, and an attached volume is not detached. Both wait for th
 deleted, or for the ``node.kubernetes.io/out-of-service`` taint (Kubernetes documentation, "Node Shutdowns").
 """
 
-from __future__ import annotations
-
 from meshlab.model.components import Workload
 
 REASONS = {

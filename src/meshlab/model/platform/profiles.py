@@ -3,8 +3,6 @@
 The bundled profiles are in ``data/platform.yaml``. A spec adds or changes profiles under `profiles`.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import re
 from collections.abc import Iterable, Mapping

@@ -5,8 +5,6 @@ and its sizes, timings and versions in ``data/chains/``. `meshlab.model.platform
 software that meshlab analyses but does not deploy.
 """
 
-from __future__ import annotations
-
 from meshlab.model.profiles.interface import MAIN_NETWORKS, Profile
 from meshlab.model.profiles.table import (
     CHAIN_BY_PROGRAM,

@@ -1,7 +1,5 @@
 """Chain clients from the entry point group ``meshlab.chain_clients``."""
 
-from __future__ import annotations
-
 import math
 import re
 from functools import cache, partial

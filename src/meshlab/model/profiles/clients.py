@@ -1,7 +1,5 @@
 """Compose a replica of the clients that its workload selects, from the bundled ones and those of plug-ins."""
 
-from __future__ import annotations
-
 from functools import cache, lru_cache
 from typing import Protocol
 

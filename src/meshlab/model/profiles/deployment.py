@@ -3,8 +3,6 @@
 The commands follow the vendors' guides. A test compares them with each chain's `programs.csv` and `images.csv`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple

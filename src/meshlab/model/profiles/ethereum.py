@@ -1,7 +1,5 @@
 """Ethereum, deployed as an execution client and a consensus client in one pod."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

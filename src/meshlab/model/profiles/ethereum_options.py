@@ -3,8 +3,6 @@
 The two meet at `ENGINE_URL` with the secret in `JWT_FILE`. The Service has the same ports for all clients.
 """
 
-from __future__ import annotations
-
 import codecs
 import hashlib
 import json

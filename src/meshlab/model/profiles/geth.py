@@ -4,8 +4,6 @@ In `Options`, True is a flag without a value, and False removes an option. A par
 that the spec states for geth.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 

@@ -1,7 +1,5 @@
 """The fields of a workload profile, and the further fields of a blockchain's."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Lighthouse, Ethereum's default consensus client. The options follow version 9 (book/src/help_bn.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from meshlab.model.profiles import ethereum_options as shared

@@ -1,7 +1,5 @@
 """Lodestar, a consensus client of Ethereum. The options follow version 2.2.0 (packages/cli/src/options)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 

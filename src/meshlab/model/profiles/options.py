@@ -1,7 +1,5 @@
 """The command-line options of a chain client as a mapping, so that a spec can add, replace and remove them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 

@@ -14,8 +14,6 @@ A file keeps the phase between probes, and the COUNT of probes since the last an
 - ``busy COUNT HEIGHT``: the last probe passed, because the client had reached this height.
 """
 
-from __future__ import annotations
-
 from meshlab.model.profiles.deployment import PROBE_PERIOD_S
 
 MAX_SILENCE_S = 300

@@ -1,7 +1,5 @@
 """Reth, an execution client for Ethereum. The options follow the source of 2.5.1 (crates/node/core/src/args)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any

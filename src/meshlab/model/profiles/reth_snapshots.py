@@ -4,8 +4,6 @@ A manifest lists components, such as the state or the receipts. Each is one arch
 Reth checks every unpacked file against the manifest's BLAKE3 digest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any

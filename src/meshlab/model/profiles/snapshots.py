@@ -1,7 +1,5 @@
 """The snapshots of mainnet that a client downloads and verifies itself, as `initial-data` without a checksum."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import date
 from typing import Any, NamedTuple

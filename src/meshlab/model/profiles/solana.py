@@ -1,7 +1,5 @@
 """Solana, deployed as an Agave RPC node."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ has a reader, `ChainClient.read_storage`, that is given what the program really 
 of the spec and one that runs, and a plan compares the two results.
 """
 
-from __future__ import annotations
-
 import math
 import posixpath
 import tomllib

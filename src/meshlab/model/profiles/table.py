@@ -1,7 +1,5 @@
 """The registry of workload profiles. A new blockchain is added to `CHAINS`."""
 
-from __future__ import annotations
-
 from importlib import import_module
 from importlib.util import find_spec
 from types import ModuleType

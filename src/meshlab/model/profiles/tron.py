@@ -1,7 +1,5 @@
 """Tron, deployed as a java-tron full node."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -4,8 +4,6 @@ A later statement in the file overrides an earlier one. java-tron resolves no su
 environment variables.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

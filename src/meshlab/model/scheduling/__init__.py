@@ -1,7 +1,5 @@
 """Pod placement by the rules of kube-scheduler, and the N+1 analysis built on it. Start with `placement`."""
 
-from __future__ import annotations
-
 from meshlab.model.scheduling.nodes import allocatable
 from meshlab.model.scheduling.placement import Pending, Placement, place
 from meshlab.model.scheduling.redundancy import Loss, iter_losses

@@ -6,8 +6,6 @@ short expressions throughout this package, `w`, `n` and `r` are the indices of a
 resource.
 """
 
-from __future__ import annotations
-
 import copy
 import math
 from collections import defaultdict

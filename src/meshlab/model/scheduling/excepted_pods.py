@@ -5,8 +5,6 @@ Expendable pods have a negative priority: they exist to be preempted, as overpro
 Irreplaceable pods still run, but no node would accept them again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """A machine as a Kubernetes node: its allocatable resources, labels and taints."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

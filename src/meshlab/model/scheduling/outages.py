@@ -5,8 +5,6 @@ so StatefulSet pods and attached volumes wait for their node. A `ServingGroup` i
 together; a workload's own `group` is its Raft group, if it has one.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass

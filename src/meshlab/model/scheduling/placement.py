@@ -5,8 +5,6 @@ and replica number, and `homes` has the previous node of exactly those pods that
 scheduler filter that rejects a node (`CAUSES`), or of the reason why a pod cannot move at all (`PINNED_REASONS`).
 """
 
-from __future__ import annotations
-
 import weakref
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping

@@ -4,8 +4,6 @@ A trait is a short text that tells machines apart: a declared pool name, a taint
 Machines with the same traits form a pool, and the traits give the pool its name.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable

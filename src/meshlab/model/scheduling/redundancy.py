@@ -1,7 +1,5 @@
 """N+1 redundancy analysis: whether the cluster can reschedule its pods after losing any one failure domain."""
 
-from __future__ import annotations
-
 import weakref
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The effective resource requests of a Kubernetes pod spec."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

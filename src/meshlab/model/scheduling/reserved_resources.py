@@ -3,8 +3,6 @@
 Values are from Talos v1.13.9 (``pkg/machinery/constants``, ``controllers/k8s``), in cores and bytes.
 """
 
-from __future__ import annotations
-
 MIB = 2**20
 RESERVED = {
     "control-plane": {"cores": 0.05, "memory": (512 + 100) * MIB},

@@ -8,8 +8,6 @@ workloads whose pods are counted together for affinity and spread rules. A pod's
 mobility is how far its volumes let it move from there: to ``any`` node, within the ``zone``, or ``none``.
 """
 
-from __future__ import annotations
-
 import copy
 from array import array
 from collections.abc import Iterable, Iterator, Mapping, Sequence

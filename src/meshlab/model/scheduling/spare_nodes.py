@@ -4,8 +4,6 @@ Each rescheduled pod changes one node. So a pod that suits more nodes than the l
 still finds one as it was, whatever the scheduler chose before. That settles most losses of one node in a large cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import reduce
 

@@ -1,7 +1,5 @@
 """Load, validate and write the YAML spec that describes a cluster. Start with `schemas`, then `load`."""
 
-from __future__ import annotations
-
 from meshlab.model.data_files import data_file
 from meshlab.model.spec.bundled import spec_file
 from meshlab.model.spec.load import load, load_stored, parse, reference

@@ -1,7 +1,5 @@
 """Convert a validated spec, the pydantic model of a cluster's YAML file, to the dataclasses of a `Topology`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import fields, replace
 from typing import Any

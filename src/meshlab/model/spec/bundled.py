@@ -1,7 +1,5 @@
 """Choose between a user's file and the bundled example of the same name."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

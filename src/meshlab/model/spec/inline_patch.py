@@ -1,7 +1,5 @@
 """Talos config patches that are written in a spec, rather than in a file of their own."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Self
 

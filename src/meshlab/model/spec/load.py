@@ -3,8 +3,6 @@
 All problems are reported together, each with its file and line.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 

@@ -4,8 +4,6 @@ A chain's arguments and its archive's URL can refer to a login as ``${secret:KEY
 Secret that the user creates, so meshlab never holds it. Patches are not searched: plans store only their digests.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace

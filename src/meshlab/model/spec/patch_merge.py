@@ -6,8 +6,6 @@ merges typed structures. The tables below record the fields whose type changes t
 Scalars keep their text (`PlainScalar`), because Talos decodes each by the type of its field.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any

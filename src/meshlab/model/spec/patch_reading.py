@@ -3,8 +3,6 @@
 The `places` of a parsed YAML mapping or list hold the line and column of each of its keys or items.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping, Sequence

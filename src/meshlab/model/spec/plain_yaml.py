@@ -1,7 +1,5 @@
 """Serialize data with libyaml so that YAML 1.1 and 1.2 parsers read the same values."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 

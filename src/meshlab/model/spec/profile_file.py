@@ -1,7 +1,5 @@
 """Read platform profiles from a YAML file of their own, so that several specs can share them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Write an edited design in the layout of the text that it came from, so that the diff shows only the edits."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Mapping

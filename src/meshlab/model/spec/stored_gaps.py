@@ -6,8 +6,6 @@ The key `assumed` has the values as they were written. Releases up to 0.3.0 stat
 phrases in this module are those releases' file format: they do not follow the importers' current wording.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import fields, replace

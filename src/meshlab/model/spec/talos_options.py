@@ -3,8 +3,6 @@
 A patch is an `InlinePatch`, or the name of a file relative to the spec. Files are read only by a plan or a review.
 """
 
-from __future__ import annotations
-
 import copy
 import os
 from collections.abc import Callable

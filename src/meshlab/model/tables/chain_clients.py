@@ -1,7 +1,5 @@
 """The clients that a chain's replicas run. A fault of a client stops all its replicas, whatever their version."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from meshlab.model.components import Workload

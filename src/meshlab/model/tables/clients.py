@@ -6,8 +6,6 @@ workload that has its own rows, such as ``ethereum/consensus`` or ``solana/ledge
 is a workload name, a role such as ``ethereum``, or a part. A row's value is a range: ``low``, ``mid`` and ``high``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import date

@@ -4,8 +4,6 @@ Only a row that claims to be the newest can expire: a network's last fork, a cli
 tested versions, and a price. An earlier fork or the compatibility of a past release stays true.
 """
 
-from __future__ import annotations
-
 import calendar
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

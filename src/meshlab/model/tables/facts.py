@@ -1,7 +1,5 @@
 """The user's `facts` table: dated rows of versions, forks and prices, which replace the bundled ones."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import date, timedelta
 from functools import lru_cache

@@ -4,8 +4,6 @@ A fork is a protocol upgrade at a set time. A `ForkRow` gives the `minimum` rele
 the row `is_exclusive`, it says only that releases up to and including `minimum` lack the fork.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, date, datetime

@@ -1,7 +1,5 @@
 """The fork table: the rows of `data/versions.csv` that name a network, overridden by the user's `forks`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Read what the owner was charged, from tables with the columns ``month``, ``item`` and ``usd``."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from datetime import date
 

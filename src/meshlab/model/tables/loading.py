@@ -1,7 +1,5 @@
 """The planning tables: those bundled with meshlab, overridden by the user's prices, growth and requirements."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The table of this system's Prometheus metrics, which the alerts, triage and capacity planning share."""
 
-from __future__ import annotations
-
 import csv
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

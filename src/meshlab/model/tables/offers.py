@@ -1,7 +1,5 @@
 """Read the servers that can be rented, from the spec and from CSV files."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from pathlib import Path

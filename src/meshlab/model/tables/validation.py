@@ -1,7 +1,5 @@
 """Validate the rows of price, growth and requirement tables, and convert their units."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Most rows say that the product `what`, in one `version`, works with the releases
 `needs`. A row whose `what` is ``latest`` instead gives a chain client's latest known release, in `lowest`.
 """
 
-from __future__ import annotations
-
 import re
 from functools import cache, lru_cache
 

@@ -4,8 +4,6 @@ The read-only checks of every system run in parallel, and their results are coll
 groups, and a group's id, such as ``aws.unchecked``, names the result that is shown if the group cannot finish.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, replace

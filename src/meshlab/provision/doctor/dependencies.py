@@ -4,8 +4,6 @@ The requests come from the operator's computer, which may reach other hosts than
 not answer is `unknown`, and every result says where it was tried from.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass

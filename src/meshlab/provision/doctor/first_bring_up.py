@@ -4,8 +4,6 @@
 comes from the results of `meshlab doctor`, the spec and the local state, so this module contacts no system.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

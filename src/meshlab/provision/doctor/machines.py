@@ -1,7 +1,5 @@
 """The `meshlab doctor` checks that inspect individual machines through the Talos API."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

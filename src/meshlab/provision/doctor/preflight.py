@@ -1,7 +1,5 @@
 """Run the `meshlab doctor` checklist before a bring-up starts, and decide which failures block it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 

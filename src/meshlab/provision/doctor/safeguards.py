@@ -3,8 +3,6 @@
 A plan and an export's `operate.sh` each know when a cluster is new. Neither refuses one that runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.live.checks import CheckResult

@@ -1,7 +1,5 @@
 """Checks that the version table and the spec's versions are current."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.base.environment.clock import today

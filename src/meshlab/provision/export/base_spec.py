@@ -8,8 +8,6 @@ The planner must see whether a disk's passphrase has changed, because that locks
 passphrase has a checksum. It is short, so that it cannot confirm a guess.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path, PurePath

@@ -3,8 +3,6 @@
 libyaml writes a block scalar only for text without tabs and trailing spaces, so its output is rewritten instead.
 """
 
-from __future__ import annotations
-
 import re
 
 _BEFORE_VALUE_PATTERN = re.compile(r"(?P<indent>[ -]*)(?P<key>[^ ?:-].*: )?")

@@ -3,8 +3,6 @@
 Nothing here compares two specs or two exports. It only names the operations of a plan that files cannot perform.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 
 from meshlab.base.messages.sanitize import join_names

@@ -4,8 +4,6 @@ Its "base" is the spec that it came from. Releases before 0.8 stored neither a b
 the base once, and the record is derived from it and from the folder's files.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path

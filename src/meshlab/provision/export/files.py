@@ -1,7 +1,5 @@
 """Export a bring-up as files for OpenTofu, omnictl or talosctl, and a GitOps controller or kubectl."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Write an export into a folder that may have an earlier one, and files of its user."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 from pathlib import Path

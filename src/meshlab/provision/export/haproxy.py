@@ -10,8 +10,6 @@ times out, HAProxy answers 200 itself, provided that the replica has answered an
 The request model assumes the behaviour of this configuration. `tests/validation/VENDOR.md` lists what it relies on.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import re

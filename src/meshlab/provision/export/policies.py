@@ -1,7 +1,5 @@
 """Export the permissions that one plan needs as an IAM policy, Kubernetes RBAC objects and a Vault policy."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterator
 from pathlib import Path

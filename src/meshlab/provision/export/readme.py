@@ -1,7 +1,5 @@
 """The README of an export: the commands that go with its files, and how it differs from an apply."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterable
 

@@ -4,8 +4,6 @@ The record only grows. A replica that has left the spec runs until it is retired
 a removed proxy, so neither name is given to another.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace

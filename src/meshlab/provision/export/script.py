@@ -1,7 +1,5 @@
 """Write an export's `operate.sh`: the bundled script, with the functions that describe one cluster."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -8,8 +8,6 @@ The user approves a plan by typing a phrase, and gives consent by adding the nam
 is Talos's EPHEMERAL partition, all its system volumes, or the whole machine with its data disks.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Collection, Iterator, Sequence

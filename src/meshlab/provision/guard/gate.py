@@ -3,8 +3,6 @@
 Each step is checked just before it makes a change, considering current outages and the steps in flight.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import time

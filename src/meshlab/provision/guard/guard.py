@@ -1,7 +1,5 @@
 """Check steps and whole plans for quorum safety, given the topology and its current outages."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 

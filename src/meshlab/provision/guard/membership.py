@@ -4,8 +4,6 @@ Each of a step's `effects` gives the state of one component `during` and `after`
 component returns to its previous state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from functools import cached_property

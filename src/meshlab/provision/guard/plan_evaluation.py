@@ -6,8 +6,6 @@ after it, and all others at any time. A verdict is "untouched", "not-founded" (t
 "safe", "declared" (the approved plan ends the group's quorum) or "refused".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The impact of one step on the voters of one Raft group."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 

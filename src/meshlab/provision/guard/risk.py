@@ -1,7 +1,5 @@
 """A Raft group's failure tolerance during a step, and its probability of losing quorum."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ A `QuorumImpact` has the voters that serve before and during a step, those that 
 running machines with the group's data. An idle voter is up but does not take part, and an unread one gave no answer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any, Literal

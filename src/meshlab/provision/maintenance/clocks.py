@@ -1,7 +1,5 @@
 """Plan reboots that fix clock skew. Talos has no API to set the clock, but synchronises it at boot."""
 
-from __future__ import annotations
-
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.maintenance.reboot import add_reboot_step

@@ -6,8 +6,6 @@ the recovery. In direct mode meshlab calls Talos itself. In Omni mode a turn wri
 the sync of the whole cluster template, `_OMNI_STEP`, follows the turns. A chain replica is a blockchain node's pod.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Plan defragmenting etcd and clearing its NOSPACE alarm."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from meshlab.live.target import Target

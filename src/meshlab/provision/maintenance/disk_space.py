@@ -4,8 +4,6 @@ Talos has no API to delete files, and EPHEMERAL cannot grow once other partition
 volume gets the size in the current machine config.
 """
 
-from __future__ import annotations
-
 from meshlab.live.talos.system_volumes import RUNTIME_MOUNTS
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology

@@ -4,8 +4,6 @@ Talos promotes a learner once it has caught up, and has no API to force this. A 
 was removed while running, must rejoin with empty data (etcd.io, "Runtime reconfiguration").
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from meshlab.live.target import Target

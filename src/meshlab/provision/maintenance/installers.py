@@ -4,8 +4,6 @@ A schematic is the Talos Image Factory's recipe for an image: its extensions, ke
 part of the installer's name. In direct mode meshlab chooses the installer; in Omni mode, Omni does.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

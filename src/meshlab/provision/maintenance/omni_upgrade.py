@@ -4,8 +4,6 @@ Omni paces the control plane, which it cannot lock, while the run unseals Vault.
 their turns with the same guards, drains and waits as in direct mode.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 

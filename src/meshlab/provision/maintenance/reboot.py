@@ -1,7 +1,5 @@
 """Plan a rolling reboot of machines."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

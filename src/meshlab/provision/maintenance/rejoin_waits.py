@@ -4,8 +4,6 @@ A baseline step records which workloads are Ready beforehand. Afterwards the run
 Vault, the blockchain ("chain") nodes and the recorded workloads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from meshlab.model import Machine, State

@@ -7,8 +7,6 @@ A "bring-up" is any ``meshlab apply``. `Members` has the workers that the live c
 remove it from the cluster with ``--retire``. A chain replica is a blockchain node whose data is on that worker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 

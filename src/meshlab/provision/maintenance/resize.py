@@ -4,8 +4,6 @@ Each machine gets a "turn": a sequence of steps that follows the previous machin
 (any ``meshlab apply``) whose comparison with the cluster has found other instance types than the spec's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 

@@ -8,8 +8,6 @@ A "spare" is a Ready replica that answers requests meanwhile, and a "copy" is on
 is a download of initial data. The `Safeguards` of a step are checked just before it stops or erases anything.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

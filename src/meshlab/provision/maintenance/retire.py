@@ -1,7 +1,5 @@
 """Plan retiring machines from a running cluster: drain and wipe them, and remove them from etcd and Kubernetes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from meshlab.live.target import Target

@@ -1,7 +1,5 @@
 """Read the running versions and the etcd leader before an upgrade."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ An operator often edits the spec before retiring a machine. The machine's addres
 and the rest of its description from the spec that is stored with the run that added it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace

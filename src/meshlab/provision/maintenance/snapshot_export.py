@@ -1,7 +1,5 @@
 """Export a stored Vault snapshot as a file for ``vault operator raft snapshot``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from meshlab.live import private_file

@@ -1,7 +1,5 @@
 """Plan taking a snapshot of etcd or Vault."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from meshlab.live.target import Target

@@ -1,7 +1,5 @@
 """Plan upgrading a running cluster to the Talos or Kubernetes version in its spec."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Literal, get_args

@@ -1,7 +1,5 @@
 """Check that the versions in the spec, and an upgrade to them from the running ones, are supported."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from meshlab.live.talos.config_schema.minors import explain_version_mismatch

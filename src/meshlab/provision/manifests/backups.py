@@ -4,8 +4,6 @@ An init container saves a snapshot with the vendor's own program. `pods/backup.s
 public key and uploads it, so nothing in the cluster can decrypt a backup.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from meshlab.model import Topology

@@ -1,7 +1,5 @@
 """The ConfigMap with the files of a chain replica, and the volumes that bring them into its pod."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import zlib

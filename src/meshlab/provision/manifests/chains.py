@@ -1,7 +1,5 @@
 """Kubernetes manifests for the replicas of a blockchain ("chain"), built from `meshlab.model.chains.replicas`."""
 
-from __future__ import annotations
-
 import hashlib
 import shlex
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ An exposed chain has a second Service for outside clients. The first one keeps i
 if an earlier release created it, which rules out any other type.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@
 - Flux substitutes no variables in an object that has a `$`, which belongs to a script or a client's configuration.
 """
 
-from __future__ import annotations
-
 import copy
 import hashlib
 import json

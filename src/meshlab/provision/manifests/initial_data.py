@@ -3,8 +3,6 @@
 It runs ``pods/initial-data.py`` for an archive, and ``pods/client-snapshot.sh`` in the client's image for a snapshot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ The plugin is cached on the pod's data volume. It runs from a copy in an emptyDi
 volumes ``noexec``.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.model.components import Workload

@@ -1,7 +1,5 @@
 """Turn each ``${secret:KEY}`` in a chain's container into a variable that the kubelet reads from the user's Secret."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.model.spec.logins import LOGINS_SECRET, REFERENCE_PATTERN

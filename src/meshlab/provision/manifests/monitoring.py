@@ -4,8 +4,6 @@ The plain files list each target by a stable name, so they need no build of Prom
 (Debian's has not). The monitors derive the same labels from the pods.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

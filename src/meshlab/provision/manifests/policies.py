@@ -4,8 +4,6 @@ The rules filter by port. Those of an exposed chain also filter by source, and m
 whose proxy meshlab reads a replica's head. Policies do not apply to host-network pods such as Solana's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from copy import deepcopy
 from typing import Any

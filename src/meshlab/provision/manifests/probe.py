@@ -1,7 +1,5 @@
 """The short-lived pod with which verification tests scheduling, DNS and the pod network."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from meshlab.model.components.settings import Versions

@@ -1,7 +1,5 @@
 """Shell commands that generate the content of each Secret, for a cluster that is run from an export."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Manifests for local storage: a StorageClass, and PersistentVolumes pinned to their machines."""
 
-from __future__ import annotations
-
 from meshlab.model import Workload
 from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
 

@@ -1,7 +1,5 @@
 """Kubernetes manifests for Vault with Raft storage. They contain no secrets."""
 
-from __future__ import annotations
-
 import copy
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """The audit log and snapshot volumes of Vault pods, and the background script that maintains them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from meshlab.model import Workload

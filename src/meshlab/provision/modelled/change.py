@@ -4,8 +4,6 @@ A plain `apply` refuses some changes until another operation has run, such as an
 operations that the change needs are planned in turn, each for the cluster that the earlier ones leave.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial

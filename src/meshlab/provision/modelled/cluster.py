@@ -1,7 +1,5 @@
 """The state of a modelled cluster: what a spec's plan has created, and what later plans have changed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property

@@ -1,7 +1,5 @@
 """The Kubernetes API of a modelled cluster: the applied manifests, and what the controllers make of them."""
 
-from __future__ import annotations
-
 import builtins
 from collections.abc import Iterator, Mapping
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """The Omni account of a modelled cluster. A machine's id in Omni is its address."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import cached_property

@@ -1,7 +1,5 @@
 """The plans of a change to the spec, and their combined effects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """The Talos API of one machine of a modelled cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from types import SimpleNamespace

@@ -3,8 +3,6 @@
 Each system (AWS, Omni, Talos, Kubernetes, Vault) adds its steps with `add`, passing the ids of their prerequisites.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, Literal

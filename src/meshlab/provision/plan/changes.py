@@ -4,8 +4,6 @@ A step's `declaration` lists everything that it may do. Its action and its edits
 resource) show which of that will happen this time. A pending step is one that has work to do.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

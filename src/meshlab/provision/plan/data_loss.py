@@ -11,8 +11,6 @@ The user approves a plan by typing a phrase. For each loss that needs consent, t
 This module only describes losses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ Each operation's class declares its own steps (`Operation.declare`). Guards, sum
 `Step.declaration`. To give them a new fact, add a field here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal

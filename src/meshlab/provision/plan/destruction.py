@@ -1,7 +1,5 @@
 """The kinds of data that an operation can destroy."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 

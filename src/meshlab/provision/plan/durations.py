@@ -1,7 +1,5 @@
 """Estimated step durations on real and emulated clusters."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from meshlab.live.target import Target

@@ -1,7 +1,5 @@
 """The difference between the current and desired value of one field of a resource."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass

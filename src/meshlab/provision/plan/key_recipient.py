@@ -1,7 +1,5 @@
 """A machine on premises that a plan may send the cluster's keys to."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

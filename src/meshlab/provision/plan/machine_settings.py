@@ -4,8 +4,6 @@
 and name secrets only by reference.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, fields
 from typing import Any, Literal
 

@@ -1,7 +1,5 @@
 """Group a plan's steps into phases for display. Phases are derived, so they are not part of the plan's hash."""
 
-from __future__ import annotations
-
 from meshlab.model import Topology
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step

@@ -1,7 +1,5 @@
 """The execution graph of a run. A plan is built and saved once, and applying it never changes it."""
 
-from __future__ import annotations
-
 import hashlib
 import heapq
 import json

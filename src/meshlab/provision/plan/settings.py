@@ -4,8 +4,6 @@ Approvals are bound to the hash of that JSON, so the keys, and the rules for lea
 A field holds JSON values, tuples, lists, mappings, or further dataclasses.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import MISSING, Field, dataclass, field, fields, is_dataclass

@@ -1,7 +1,5 @@
 """A plan step: one operation on one live system, with the metadata that previews and the guard need."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace

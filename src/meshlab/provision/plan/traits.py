@@ -1,7 +1,5 @@
 """The properties of an operation that do not depend on its settings."""
 
-from __future__ import annotations
-
 from enum import Flag, auto
 
 

@@ -1,7 +1,5 @@
 """The parts of a cluster that an update leaves out because they are unavailable."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Literal

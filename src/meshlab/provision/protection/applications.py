@@ -4,8 +4,6 @@ A snapshot is a set of Kubernetes objects. Blockchain nodes ("chains") are read 
 by the kubectl importer. A `ServingGroup` is the workloads that provide one service together.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 

@@ -7,8 +7,6 @@ A check returns `Found` if the step may go ahead, and `Absent`, with the reason,
 reason not to take a node down. A step's baseline is an earlier step that has recorded the Ready workloads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 

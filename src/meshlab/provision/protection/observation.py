@@ -7,8 +7,6 @@ The first line, the header, maps each pod controller to its application and list
 guard" is the check before each disruptive step that the applications can spare its node.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 import time

@@ -5,8 +5,6 @@ nodes. A `NodeDrain` says what happens to the pods of the machines that one step
 starts a rollout, in which Omni takes the machines in turn; `until` is the id of the step that waits for its end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 

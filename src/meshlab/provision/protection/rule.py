@@ -4,8 +4,6 @@ An interruption that neither waiting nor a drain could avoid, such as that of a 
 predicted it. Vault is left to the quorum guard.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from meshlab.model import Topology

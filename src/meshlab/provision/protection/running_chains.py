@@ -9,8 +9,6 @@ answers no requests, so it counts as a member of that Service that is not Ready.
 replica has clients, and all of them count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Read the running workloads when a plan is made, so that its predictions start from them."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

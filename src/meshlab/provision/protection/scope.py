@@ -1,7 +1,5 @@
 """Find the steps of a plan that the application guard checks."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from meshlab.provision.drain_preview import DrainAction

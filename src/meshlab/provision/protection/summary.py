@@ -1,7 +1,5 @@
 """Describe the application guard's predictions before a run, and its observations afterwards."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from meshlab.base.messages.sanitize import join_truncated

@@ -9,8 +9,6 @@ Specs are compared as `Components`: the fields by component, such as ``machine w
 `CLUSTER` for the top-level values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime

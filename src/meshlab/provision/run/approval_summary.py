@@ -1,7 +1,5 @@
 """The short summary of a plan that is shown before the approval prompt."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping
 

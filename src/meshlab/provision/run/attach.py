@@ -6,8 +6,6 @@ flag. A run whose target has the user's own API clients (`target.clients`) runs 
 (`target.state`), the journal is mirrored in a bucket, and another computer may have the runner.
 """
 
-from __future__ import annotations
-
 import getpass
 import os
 import secrets

@@ -8,8 +8,6 @@ already exists is "adopted": it completes without acting.
 `reaction` is "retry", "unknown" (the call may have had an effect), "needs-you" (an operator must act) or "stop".
 """
 
-from __future__ import annotations
-
 import random
 import time
 import traceback

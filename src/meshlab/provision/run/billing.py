@@ -12,8 +12,6 @@ Whether it exists is taken from the first of these that applies:
 3. Its last completion in an earlier run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import asdict, dataclass
 from typing import Any

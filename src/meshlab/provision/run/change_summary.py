@@ -5,8 +5,6 @@ create, update or delete. A step is "unchecked" if planning could not compare it
 is any apply, first or later.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Describe what a run changed, from its saved plan and the states of its steps."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

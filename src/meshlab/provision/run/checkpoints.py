@@ -1,7 +1,5 @@
 """Advance the state's revision during a run, and upload shared state before anything relies on it."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable
 from dataclasses import replace

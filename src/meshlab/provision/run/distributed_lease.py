@@ -9,8 +9,6 @@ A lease has the shape of a Kubernetes Lease object. Its holder is ``OPERATOR/ID`
 local copy of the cluster's state.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence

@@ -8,8 +8,6 @@ An outage of the shared state's bucket interrupts every step at its next request
 the journal, as after a crash, so the guards judge the cluster as it is then.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait

@@ -1,7 +1,5 @@
 """Pass a cluster's state between operators: catch up before reading it, and take its lease before changing it."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager

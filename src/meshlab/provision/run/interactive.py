@@ -1,7 +1,5 @@
 """Run a plan from a terminal or a notebook cell: approve, start or attach, report progress, pause on Ctrl-C."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from contextlib import nullcontext
 

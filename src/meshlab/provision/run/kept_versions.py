@@ -1,7 +1,5 @@
 """A running cluster keeps its Talos and Kubernetes versions where its spec leaves them to the default."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from meshlab.live.target import Target

@@ -4,8 +4,6 @@ The cluster's Lease needs the Kubernetes API, so the steps that create or restor
 other repair, the operator waives the lease with ``--skip-check lease``.
 """
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Wait until the bucket of the shared state is reachable again, so that a run continues by itself."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 An event is a record of the run's journal. A step is "adopted" if its result was already in place, so it did not run.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping

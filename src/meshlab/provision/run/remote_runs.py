@@ -1,7 +1,5 @@
 """Observe a run that another workspace started, by reading the cluster's distributed lease."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

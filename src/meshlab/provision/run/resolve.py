@@ -1,7 +1,5 @@
 """Determine the outcome of a call whose response was never recorded, for example after a crash."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass

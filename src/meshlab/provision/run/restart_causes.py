@@ -6,8 +6,6 @@ away from it. If it wants something else, an input has changed: the spec, a file
 A step's `goal` describes what it wants. A "bring-up" is any ``meshlab apply``, as opposed to an upgrade, for example.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal

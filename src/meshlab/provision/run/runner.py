@@ -3,8 +3,6 @@
 Clients follow it by reading the journal, so the run survives if they exit.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """A runner in a thread of the user's process, for client objects that cannot be passed to a detached runner."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import suppress
 

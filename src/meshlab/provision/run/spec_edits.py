@@ -1,7 +1,5 @@
 """Compare two specs, component by component and field by field, without showing secrets."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping

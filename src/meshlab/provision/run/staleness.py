@@ -1,7 +1,5 @@
 """Compare a copy of the state with the latest revision, which the cluster records in its lease."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace

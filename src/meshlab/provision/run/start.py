@@ -4,8 +4,6 @@ The user approves a plan by typing its phrase. `split_phrase` separates that fro
 which give consent to erase an occupied disk or the last copy of some data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict, dataclass

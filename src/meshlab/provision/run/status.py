@@ -4,8 +4,6 @@ A runner is the process that executes a plan's steps and records them in the jou
 existed already. A run is "held" once a user asks it to pause, and paused once the steps in flight have ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from functools import cache, cached_property

@@ -1,7 +1,5 @@
 """Stop points: how far an approved run may proceed. They are stored with the run, so every runner obeys them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Collection
 from dataclasses import asdict, dataclass

@@ -3,8 +3,6 @@
 A planned timeline is estimated from the steps' durations. An executed timeline is read from the run's journal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 

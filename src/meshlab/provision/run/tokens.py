@@ -1,7 +1,5 @@
 """Idempotency tokens, which let a retried call return the first call's result."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 

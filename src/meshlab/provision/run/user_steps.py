@@ -1,7 +1,5 @@
 """The steps that meshlab leaves to the user after a run. A plan and a finished run each print them once, at the end."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

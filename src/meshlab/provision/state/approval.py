@@ -1,7 +1,5 @@
 """Operator approvals. Each is bound to a plan's hash, is valid for one run, and expires."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Collection

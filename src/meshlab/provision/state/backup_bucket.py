@@ -3,8 +3,6 @@
 With the location in the secret store, whoever has the state can restore a backup, whatever their spec says.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

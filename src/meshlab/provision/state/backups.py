@@ -1,7 +1,5 @@
 """Back up and restore a secret store, and report the keys that no backup has."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from datetime import UTC, datetime

@@ -3,8 +3,6 @@
 A system (AWS, Omni, Talos, Kubernetes or Vault) is "bound" if the user has passed a client for it to `bind()`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from meshlab.live.clients import describe_unbound

@@ -4,8 +4,6 @@ These use flock(2) directly: filelock has no shared lock on a descriptor, which 
 without excluding each other.
 """
 
-from __future__ import annotations
-
 import sys
 
 from meshlab.base.environment.extras import UnsupportedPlatform

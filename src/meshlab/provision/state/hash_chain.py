@@ -5,8 +5,6 @@ added or moved outside meshlab no longer matches. Rewriting its link changes all
 head is saved in the secret store at each approval and at the end of each run.
 """
 
-from __future__ import annotations
-
 import hashlib
 import sqlite3
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ A write takes milliseconds, so a writer that outlasts a lease is stopped or hung
 transaction, and its in-flight steps are resolved as after any crash.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import signal

@@ -6,8 +6,6 @@ with synchronous=FULL. In the schema, `life` is the cluster's generation (its nu
 two counters also add a link to a hash chain, which reveals edits from outside meshlab.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sqlite3

@@ -1,7 +1,5 @@
 """Repair a damaged journal by archiving it and copying its intact records to a new one."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 from collections.abc import Iterable

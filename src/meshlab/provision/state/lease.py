@@ -4,8 +4,6 @@ A file lock is released when its process dies. A lease expires when its runner h
 replaced runner from writing.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

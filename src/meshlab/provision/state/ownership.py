@@ -5,8 +5,6 @@ recorded instead. Both are kept in the secret store, which backups contain, and 
 secret store.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import threading

@@ -1,7 +1,5 @@
 """Journal record types and their checksums."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping

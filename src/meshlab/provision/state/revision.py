@@ -3,8 +3,6 @@
 The revision is kept in the secret store, so backups contain it. The cluster's lease records the latest one.
 """
 
-from __future__ import annotations
-
 import getpass
 import hashlib
 import json

@@ -3,8 +3,6 @@
 A seal applies to one journal on one machine, so backups omit it (`SecretStore.copy_to`).
 """
 
-from __future__ import annotations
-
 from meshlab.live.secret import Secret
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.secret_store import SecretStore

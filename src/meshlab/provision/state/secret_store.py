@@ -1,7 +1,5 @@
 """A cluster's secrets, stored in one encrypted file that is replaced atomically."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -5,8 +5,6 @@ with OpenPGP and uploaded to the bucket of the spec's `backups`. A replaced key 
 name and a number.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

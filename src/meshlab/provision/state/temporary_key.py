@@ -4,8 +4,6 @@ The key is copied, the copy is verified, the pointer is switched, and only then 
 keeps its name, so an interrupted or concurrent move ends in the same state.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import shlex

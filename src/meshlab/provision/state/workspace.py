@@ -1,7 +1,5 @@
 """The directory layout of one cluster on one target: its journal, secret store and runs."""
 
-from __future__ import annotations
-
 import os
 import secrets
 from dataclasses import dataclass, field

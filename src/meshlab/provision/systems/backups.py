@@ -4,8 +4,6 @@ Omni backs up etcd to its own store. Vault, and etcd in direct mode, go to the b
 cluster is never refused, because the same plan repairs it.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from dataclasses import dataclass

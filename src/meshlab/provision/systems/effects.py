@@ -5,8 +5,6 @@ Raft groups, services and blockchain nodes by generic names (``etcd``, ``mesh``,
 not use.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from meshlab.model import Service, Topology

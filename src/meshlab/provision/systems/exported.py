@@ -1,7 +1,5 @@
 """What the steps of a bring-up contribute to an export."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """Check that firewall rules allow the inbound connections that a plan needs, and no others to an exposed chain."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from ipaddress import ip_network
 

@@ -1,7 +1,5 @@
 """The interfaces that each provisioned system implements: operations, plan steps and verification checks."""
 
-from __future__ import annotations
-
 import json
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Look up the operation that implements a plan step."""
 
-from __future__ import annotations
-
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems import backups, verify, workloads
 from meshlab.provision.systems.interface import Operation

@@ -1,7 +1,5 @@
 """The outcomes of probing a resource, and the errors that operations raise."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any, Literal
 

@@ -1,7 +1,5 @@
 """The permissions that steps need: AWS IAM actions, Kubernetes RBAC verbs and Vault capabilities."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal

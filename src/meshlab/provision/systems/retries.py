@@ -1,7 +1,5 @@
 """Retry the read-only requests that planning and preflight checks make."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """Open a cluster's workspace, secret store and connections for planning or inspection."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field

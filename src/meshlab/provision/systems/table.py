@@ -1,7 +1,5 @@
 """The registry of systems, in bring-up order. To add a system, create its package and list it here."""
 
-from __future__ import annotations
-
 from meshlab.provision.systems.aws.system import SYSTEM as aws
 from meshlab.provision.systems.chains.system import SYSTEM as chains
 from meshlab.provision.systems.interface import System

@@ -5,8 +5,6 @@ are the values from the spec that its checks compare with. A claim is the senten
 blocking if it fails the verification. Probe pods are temporary pods that test the pod network from within.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Mapping, Sequence

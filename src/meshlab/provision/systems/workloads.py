@@ -1,7 +1,5 @@
 """Operations for workloads in a cluster that may belong to someone else: check it first, and remove only our own."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -3,8 +3,6 @@
 Start with `rehearsal.rehearse`. `upgrade_order` orders the steps, and `table` lists the known changes.
 """
 
-from __future__ import annotations
-
 from meshlab.review.upgrade.rehearsal import Rehearsal, rehearse
 from meshlab.review.upgrade.table import CHANGES
 

@@ -1,7 +1,5 @@
 """The etcd version bundled with each Talos release, from `data/versions.csv`."""
 
-from __future__ import annotations
-
 from meshlab.model.topology import Topology
 from meshlab.review.compatibility import Version, load_compatibility_ranges, parse_version
 

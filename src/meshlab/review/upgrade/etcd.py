@@ -1,7 +1,5 @@
 """Breaking changes in etcd releases, whether etcd is pinned or bundled with Talos."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from meshlab.model.topology import Topology

@@ -3,8 +3,6 @@
 When a cluster is imported, such settings are recorded in the `left-out` list of its spec.
 """
 
-from __future__ import annotations
-
 import re
 
 from meshlab.model.topology import Topology

@@ -1,7 +1,5 @@
 """The types of an upgrade review: vendor changes, their impact, upgrade steps and findings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

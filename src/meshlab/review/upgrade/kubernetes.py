@@ -1,7 +1,5 @@
 """Breaking changes in Kubernetes releases, which the upgrade review checks a cluster design against."""
 
-from __future__ import annotations
-
 from meshlab.model.topology import Topology
 from meshlab.review.upgrade.imported_settings import find_settings
 from meshlab.review.upgrade.interface import ChangeImpact, VendorChange

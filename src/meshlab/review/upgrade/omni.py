@@ -1,7 +1,5 @@
 """Breaking changes in Omni releases, which affect self-hosted installations."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from meshlab.model.topology import Topology

@@ -1,7 +1,5 @@
 """Dry run of an upgrade: its ordered steps, and what each would break in a design."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The upgradable products, with their known releases and their vendors' upgrade policies."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 

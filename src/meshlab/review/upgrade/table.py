@@ -1,7 +1,5 @@
 """The registry of known vendor changes, grouped by product."""
 
-from __future__ import annotations
-
 from meshlab.review.upgrade import etcd, kubernetes, omni, talos, vaults
 from meshlab.review.upgrade.interface import VendorChange
 

@@ -1,7 +1,5 @@
 """Breaking changes in Talos releases, which the upgrade review checks a cluster design against."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.base.units import humanize_bytes

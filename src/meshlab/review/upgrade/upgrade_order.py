@@ -1,7 +1,5 @@
 """Parse the target versions of an upgrade and order the steps that reach them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Breaking changes in OpenBao and Vault releases."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from meshlab.model.components import Workload

@@ -5,8 +5,6 @@ decision diagrams (BDDs), and `exact` computes probabilities and importance meas
 overload costs, and `long_run` gives a chain's failed requests in a year.
 """
 
-from __future__ import annotations
-
 from meshlab.simulate.availability.exact.services import ServiceAvailability, availability, availability_notes
 from meshlab.simulate.availability.exact.structure import structure
 from meshlab.simulate.availability.exact.tolerance import tolerance

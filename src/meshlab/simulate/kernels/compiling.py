@@ -1,7 +1,5 @@
 """Decorators that compile kernels with numba and cache the machine code on disk for each source version."""
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

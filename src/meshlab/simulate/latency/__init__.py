@@ -4,8 +4,6 @@ Start with `questions`. `requests` and `workloads` list the hops, and the packag
 `timers` and `elections` recommend Raft timeouts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from meshlab.model import Topology

@@ -1,7 +1,5 @@
 """Choose etcd's timeouts, and simulate their failovers on the group's own links and disks."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from itertools import product
 

@@ -1,7 +1,5 @@
 """Select the hops for any kind of request: a built-in one, a workload's, or a round trip."""
 
-from __future__ import annotations
-
 from meshlab.model import Workload
 from meshlab.simulate.latency.requests import REQUESTS, NoSuchRequest
 from meshlab.simulate.latency.workloads import trace_round_trip, trace_workload_request

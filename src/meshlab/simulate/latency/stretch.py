@@ -1,7 +1,5 @@
 """Variants of a cluster with a longer distance within the control plane, or between it and the workers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import combinations
 

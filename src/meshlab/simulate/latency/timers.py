@@ -1,7 +1,5 @@
 """Raft timeouts for a group's round-trip times, and their effect on spurious elections and failover time."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from itertools import permutations

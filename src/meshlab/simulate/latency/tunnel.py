@@ -1,7 +1,5 @@
 """The time that WireGuard adds to a request, through its own delay, its headers and its smaller MTU."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 import numpy as np

@@ -1,7 +1,5 @@
 """A discrete-event loop for the layers in which one decision depends on the previous: pods and maintenance."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Generator
 from functools import partial

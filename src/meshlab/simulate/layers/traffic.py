@@ -1,7 +1,5 @@
 """What a scenario does to the requests of a chain over time, apart from stopping replicas. Nothing here is random."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Start with `table.Parameters`. It loads values from a CSV table or a `calibratio
 parameters to measurements.
 """
 
-from __future__ import annotations
-
 from meshlab.simulate.parameters.parameter import Parameter
 from meshlab.simulate.parameters.table import Parameters
 

@@ -1,7 +1,5 @@
 """Calibration results and their JSON format: fitted values with intervals, methods and evidence."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

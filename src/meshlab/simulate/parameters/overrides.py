@@ -1,7 +1,5 @@
 """Apply the `parameters` argument of an analysis: a table, or the path of a file."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """One model parameter, and the text of its distribution."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from meshlab.base.distribution import Distribution

@@ -1,7 +1,5 @@
 """How long a pod takes to stop, move and start. The simulator draws these times, and a plan takes their medians."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Message types have the library's names: APP appends entries, PROP proposes one a
 `member.emit` writes a log line.
 """
 
-from __future__ import annotations
-
 from meshlab.simulate.raft import leader_rules
 from meshlab.simulate.raft.messages import NOBODY, MessageType, RaftMessage, RaftSnapshot
 from meshlab.simulate.raft.quorum import VoteResult

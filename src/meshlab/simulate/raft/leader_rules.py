@@ -12,8 +12,6 @@ replicated there, and `next` is the index to send next. `flow` is one of three m
 The texts passed to `emit` follow etcd's log lines.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from meshlab.simulate.raft.messages import (

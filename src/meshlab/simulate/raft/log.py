@@ -3,8 +3,6 @@
 As in etcd-io/raft, "stable" means persisted and "unstable" means not yet persisted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from meshlab.simulate.raft.messages import (

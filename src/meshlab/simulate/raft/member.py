@@ -4,8 +4,6 @@ It follows etcd-io/raft (raft.go, 2026) exactly, because tests compare its outpu
 `state` holds the member's data; `leader_rules` and `follower_rules` handle the role-specific messages.
 """
 
-from __future__ import annotations
-
 from meshlab.simulate.raft import follower_rules, leader_rules
 from meshlab.simulate.raft.messages import (
     MESSAGE_NAMES,

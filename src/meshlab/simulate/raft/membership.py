@@ -4,8 +4,6 @@ In a joint configuration, decisions need a majority of both the old (outgoing) a
 learner receives the log but does not count towards the quorum.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Raft's wire and storage types: messages, log entries, snapshots and membership changes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum, IntEnum
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """A Raft leader's replication progress and flow control for each follower, following etcd-io/raft's tracker."""
 
-from __future__ import annotations
-
 from collections import deque
 from enum import Enum
 

@@ -3,8 +3,6 @@
 Joint consensus applies during a membership change, when both the old and the new voters need a majority.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from enum import Enum
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Linearizable reads, which wait until a quorum confirms the leader (Raft thesis 6.4)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 

@@ -4,8 +4,6 @@
 state need not be.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 

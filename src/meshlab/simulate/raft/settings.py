@@ -1,7 +1,5 @@
 """Settings of a Raft member, covering the behaviour of both etcd-io/raft and hashicorp/raft."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from meshlab.simulate.raft.messages import INFINITE_BYTES

@@ -1,7 +1,5 @@
 """A simulated Raft member's state, role transitions, campaigns and outgoing messages, following etcd-io/raft."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum
 

@@ -1,7 +1,5 @@
 """A Raft member's simulated stable storage, which survives restarts."""
 
-from __future__ import annotations
-
 from meshlab.simulate.raft.messages import HardState, RaftEntry, RaftSnapshot, limit_size
 
 

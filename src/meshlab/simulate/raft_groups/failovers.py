@@ -8,8 +8,6 @@ random timeout and the phase of its clock allow. It is uniform on 0 to 1. The wa
 with different timers run the same races, and few samples are enough to compare them.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from itertools import permutations

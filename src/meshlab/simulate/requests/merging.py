@@ -3,8 +3,6 @@
 Equal replicas that begin with equal queues stay equal. A simulation cannot merge them, since each has its own past.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Hashable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Where the requests to a chain come from: groups of users outside the cluster, or pods inside it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

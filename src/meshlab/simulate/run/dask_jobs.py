@@ -1,7 +1,5 @@
 """Run jobs on a Dask cluster, for simulations that are too large for one machine."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from importlib import import_module

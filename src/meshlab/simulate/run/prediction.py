@@ -1,7 +1,5 @@
 """The result of a simulation: one timeline per replicate (random run), and downtime statistics per service."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any

@@ -1,7 +1,5 @@
 """The scenarios that ship with meshlab, resolved against any cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.model.topology import Topology

@@ -3,8 +3,6 @@
 The horizon is the length of the simulated period.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

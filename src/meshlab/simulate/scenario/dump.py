@@ -1,7 +1,5 @@
 """Serialise a scenario to YAML."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.simulate.scenario.kinds.table import KINDS

@@ -1,7 +1,5 @@
 """Start a scenario with the NotReady nodes of a spec, and its unready Vault and chain pods, already failed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from meshlab.model.failover import list_unready_members

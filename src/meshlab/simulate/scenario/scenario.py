@@ -1,7 +1,5 @@
 """The `Scenario` and `Fault` types, which describe the failures and the maintenance to simulate."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 A selector is ``$ROLE[.POSITION][.host|.zone|.site]``. Alternatives are joined by ``or``; the first match is used.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 Each member of a real etcd cluster gets one API server, either kube-apiserver or meshlab's emulated one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -5,8 +5,6 @@
 Certificates and keys are read from the folder. The process exits with its parent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -4,8 +4,6 @@
 servers are measured.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

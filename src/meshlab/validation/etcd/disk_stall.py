@@ -6,8 +6,6 @@ This process intercepts fsync and fdatasync through seccomp user notification (L
 them immediately, except between SIGUSR1 and SIGUSR2. Other system calls are unaffected.
 """
 
-from __future__ import annotations
-
 import array
 import ctypes
 import os

@@ -4,8 +4,6 @@ If the experiment needs link delay or partitions, traffic between members passes
 managed by the emulator's network `Fabric`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -3,8 +3,6 @@
 These are the model's only measured inputs. It uses nothing from the real trials.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import platform

@@ -1,7 +1,5 @@
 """Inject faults into real etcd processes and measure failover times and client outages."""
 
-from __future__ import annotations
-
 import asyncio
 import platform
 import random

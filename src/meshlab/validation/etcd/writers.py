@@ -7,8 +7,6 @@ host's monotonic clock, which all processes share. The last line gives the total
 The process exits with its parent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -5,8 +5,6 @@ constant cluster traffic, and use KubeSpan's 25 s persistent keepalive. Peer sta
 handshakes with the Talos rule in :mod:`meshlab.simulate.layers.peers`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

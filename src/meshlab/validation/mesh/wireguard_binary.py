@@ -1,7 +1,5 @@
 """Find the program that runs WireGuard peer pairs, or build it from the bundled Go source."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

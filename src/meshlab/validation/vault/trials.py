@@ -3,8 +3,6 @@
 A trial waits about 40 s for timers and uses almost no CPU, so several clusters run concurrently.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

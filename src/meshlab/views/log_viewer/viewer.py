@@ -1,7 +1,5 @@
 """Markup and script of the keyboard-accessible log viewer."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ Each lane is a horizontal band with one marker per finding. Long periods without
 narrow gaps. Positions are percentages, so text keeps its size when the page is resized.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from html import escape

@@ -1,7 +1,5 @@
 """Rendering and export of a post-mortem report with its figures."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

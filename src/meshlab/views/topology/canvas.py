@@ -1,7 +1,5 @@
 """The canvas that collects the shapes and clickable areas of a diagram."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

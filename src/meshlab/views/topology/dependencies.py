@@ -1,7 +1,5 @@
 """Draw what a selected workload needs and what needs it, and mark the network paths that are broken."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """The details of each component and pool, which the interactive diagram shows on hover."""
 
-from __future__ import annotations
-
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.units import humanize_bandwidth, humanize_size
 from meshlab.model import Component, Link, Machine, RaftGroup, Site, Zone

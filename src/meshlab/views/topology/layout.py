@@ -1,7 +1,5 @@
 """The positions of sites, zones, cards and rows in the diagram, in inches from the top left."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Draw the KubeSpan mesh, and the links between sites with their latency, loss and bandwidth."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import combinations, pairwise
 

@@ -1,7 +1,5 @@
 """Draw the card of a machine, or of a pool with one square for each member."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 

@@ -1,7 +1,5 @@
 """Draw the title, the frames of sites and zones, and Omni and the discovery service above them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from meshlab.model import MachineGroup, Site, State

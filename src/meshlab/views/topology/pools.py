@@ -1,7 +1,5 @@
 """Group identical workers into pools, so that the diagram of a large cluster stays legible."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Draw Raft groups as rails that join their voters, and the lists of services and other components."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """The shapes of a diagram. Positions are in inches from the top left; font sizes and line widths are in points."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Convert a drawing to JSON that describes SVG elements. Text is never parsed as markup."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.views import style

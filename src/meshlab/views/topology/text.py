@@ -1,7 +1,5 @@
 """Text measurement for the diagram, without loading a font."""
 
-from __future__ import annotations
-
 
 def estimate_width(text: str, points: float) -> float:
     """Return a slight overestimate of the width of a text in DejaVu Sans, in inches."""

@@ -1,7 +1,5 @@
 """Draw the groups of users below the sites, each with a line to the site that serves it."""
 
-from __future__ import annotations
-
 from meshlab.base.units import humanize_duration
 from meshlab.model import Topology
 from meshlab.model.components.settings import UserGroup, list_shown_users

@@ -3,8 +3,6 @@
 Corrupt or truncated input yields its readable prefix. Memory use is bounded regardless of the sizes in the headers.
 """
 
-from __future__ import annotations
-
 import bz2
 import io
 import lzma

@@ -1,7 +1,5 @@
 """The member type that the archive readers yield, and common reasons for skipping a member."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@
 (`TarInfo.frombuf`) is used. Supported formats: ustar, GNU and pax (POSIX.1-2001, "pax Interchange Format").
 """
 
-from __future__ import annotations
-
 import re
 import tarfile
 

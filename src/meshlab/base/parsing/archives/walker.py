@@ -1,7 +1,5 @@
 """Unpack nested archives and compressed files as streams. Snapshots and incidents both read their input with it."""
 
-from __future__ import annotations
-
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Sizes and methods are those of APPNOTE.TXT 6.3.10, sections 4.3 and 4.4.
 """
 
-from __future__ import annotations
-
 import stat
 import struct
 import zipfile

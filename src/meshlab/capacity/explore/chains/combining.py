@@ -7,8 +7,6 @@ A layout says on which servers one chain's replicas run, and a trial is a layout
 front. Of points that are equal within a tolerance, `select_front` keeps the first, so they are sorted by their changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 

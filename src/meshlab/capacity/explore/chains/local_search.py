@@ -8,8 +8,6 @@ front, until none is left. The other chains are taken out of the cluster meanwhi
 one: the fixed costs of sites, which `Point` keeps apart, and uplinks, which are checked afterwards.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence

@@ -8,8 +8,6 @@ a layout. The promise is the availability and latency that the user requires. Th
 price, failed requests, p99 and each group's latency. A design is eligible if each of its layouts is.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The changes of one step to a chain, each as a whole cluster with its price."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import date
 

@@ -1,7 +1,5 @@
 """What it takes to move from one design to another: the duration and the price of each stage, and the payback."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import date
 from functools import cached_property

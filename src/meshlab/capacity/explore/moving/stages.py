@@ -11,8 +11,6 @@ A server that gets other clients loses its data. So its replica first moves to a
 back. Of chains that swap servers, one waits on stand-ins until the others have moved.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, fields, replace

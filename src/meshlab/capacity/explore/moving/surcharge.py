@@ -1,7 +1,5 @@
 """Convert the one-time price of a move into a monthly price, so that it can be added to a design's bill."""
 
-from __future__ import annotations
-
 from datetime import date
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Select the frontier of scored designs: the Pareto front over the bill and all that the scorer judges."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Container, Mapping
 

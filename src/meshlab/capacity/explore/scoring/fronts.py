@@ -1,7 +1,5 @@
 """Select a Pareto front: the designs for which no other is as cheap and as good, within a tolerance."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ A service that is not a chain, such as the Kubernetes API, is judged by its down
 The promise is what the user requires: a share of requests that succeed, and a highest p99.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

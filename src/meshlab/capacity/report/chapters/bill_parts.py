@@ -1,7 +1,5 @@
 """Today's bill, divided into the chains' costs and the shared costs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import numpy as np

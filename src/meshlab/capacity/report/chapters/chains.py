@@ -3,8 +3,6 @@
 A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
 """
 
-from __future__ import annotations
-
 from meshlab.capacity.chains import HEADINGS, ChainSummary
 from meshlab.capacity.report.answers import Answers
 from meshlab.capacity.report.chapters import availability, capacity, cost, redundancy

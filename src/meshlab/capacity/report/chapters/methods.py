@@ -1,7 +1,5 @@
 """How each kind of number in a capacity plan is calculated, including the assumptions."""
 
-from __future__ import annotations
-
 from meshlab.capacity.report.document import Method
 
 INPUT_METHOD = "asked"

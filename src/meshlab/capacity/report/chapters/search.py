@@ -1,7 +1,5 @@
 """The section on a design search, as `explore` displays it. The first page has the move to the design that it chose."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from meshlab.capacity.report.chapters.sources import Sources

@@ -1,7 +1,5 @@
 """The date, author and meshlab version in the header of a plan."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import date
 

@@ -1,7 +1,5 @@
 """Helpers for the tables of a plan."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple

@@ -6,8 +6,6 @@ Pages show each row's topic instead.
 A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple

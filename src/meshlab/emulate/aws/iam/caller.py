@@ -1,7 +1,5 @@
 """Identity and authorization of the emulated account's IAM user."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 

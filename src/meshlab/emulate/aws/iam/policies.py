@@ -3,8 +3,6 @@
 Unsupported elements and operators raise an error instead of being ignored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase

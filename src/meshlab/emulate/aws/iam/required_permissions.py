@@ -4,8 +4,6 @@ Source: AWS "Service Authorization Reference" for EC2, KMS, IAM and Route 53. Ev
 checked, which is sometimes stricter than AWS (for example, the gateway in CreateRoute).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any

@@ -4,8 +4,6 @@ With a metadata hop limit of 1, the token response does not reach containers, so
 Sources: EC2 user guide, "IAM roles for Amazon EC2" and "Instance metadata access considerations".
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Monkey patches for differences between moto and AWS that cannot be corrected through API calls."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import patch
 

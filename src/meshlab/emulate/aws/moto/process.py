@@ -1,7 +1,5 @@
 """Entry point of the moto child process, which listens on a Unix socket that only its user can access."""
 
-from __future__ import annotations
-
 import re
 import sys
 from functools import cache

@@ -1,7 +1,5 @@
 """Idempotent creation of load balancers and target groups. Reusing a name with other settings is an error."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.emulate.aws.rules.context import RuleContext

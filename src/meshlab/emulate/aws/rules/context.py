@@ -4,8 +4,6 @@ A rule is an async function that inspects a request before it reaches moto, and 
 return. `RuleContext` gives it access to the account's state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any

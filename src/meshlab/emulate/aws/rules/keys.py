@@ -1,7 +1,5 @@
 """Rules for KMS, and the account's AWS managed key. Source: KMS developer guide, "Key states"."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.emulate.aws.log import ACCOUNT

@@ -4,8 +4,6 @@ Each ``check_`` function raises the error that AWS returns for an invalid reques
 checks of each operation.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Mapping

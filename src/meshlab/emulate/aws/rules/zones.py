@@ -3,8 +3,6 @@
 Source: the errors that the Route 53 API reference lists for each call.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.emulate.aws.rules.context import RuleContext, Rules

@@ -1,7 +1,5 @@
 """Local object caches, kept up to date by list and watch like client-go's informers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Lease-based leader election for the emulated controller manager and scheduler, modelled on client-go."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

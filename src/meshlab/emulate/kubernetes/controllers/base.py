@@ -2,8 +2,6 @@
 and conditions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Controllers that delete orphaned pods, the contents of terminating namespaces, and objects without owners."""
 
-from __future__ import annotations
-
 import asyncio
 
 from meshlab.emulate.kubernetes.client.client import KubeError

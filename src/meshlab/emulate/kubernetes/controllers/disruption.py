@@ -1,7 +1,5 @@
 """The disruption controller, which computes how many evictions each PodDisruptionBudget allows."""
 
-from __future__ import annotations
-
 import math
 import time
 

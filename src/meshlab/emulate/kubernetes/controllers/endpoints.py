@@ -2,8 +2,6 @@
 behind each Service.
 """
 
-from __future__ import annotations
-
 from meshlab.emulate.kubernetes.client.client import KubeError
 from meshlab.emulate.kubernetes.client.informer import InformerFactory
 from meshlab.emulate.kubernetes.controllers.base import Controller, build_owner_reference

@@ -1,7 +1,5 @@
 """The emulated kube-controller-manager and kube-scheduler. Each runs its controllers while it is the leader."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -8,8 +8,6 @@ References
 Kubernetes documentation, "Nodes": monitor period 5 s, grace 50 s (since 1.32), eviction 0.1 nodes/s, zone rules.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 

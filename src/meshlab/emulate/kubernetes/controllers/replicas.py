@@ -1,7 +1,5 @@
 """The controllers for stateless workloads: Deployments, ReplicaSets and DaemonSets."""
 
-from __future__ import annotations
-
 import copy
 import math
 

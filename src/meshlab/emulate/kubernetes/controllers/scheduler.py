@@ -3,8 +3,6 @@
 As in kube-scheduler, a binding is "assumed" if it has been written but the cache does not show it yet.
 """
 
-from __future__ import annotations
-
 import time
 
 from meshlab.emulate.kubernetes.client.client import STRATEGIC_MERGE_PATCH, KubeError

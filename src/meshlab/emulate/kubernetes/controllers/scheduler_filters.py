@@ -3,8 +3,6 @@
 The ``_check_*`` functions return kube-scheduler's reasons for rejecting a node, if there are any.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

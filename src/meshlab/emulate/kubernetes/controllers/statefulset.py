@@ -1,7 +1,5 @@
 """The StatefulSet controller, which manages pods with stable ordinals, names and volume claims."""
 
-from __future__ import annotations
-
 import copy
 import hashlib
 import json

@@ -2,8 +2,6 @@
 releases both when they are unused.
 """
 
-from __future__ import annotations
-
 from meshlab.emulate.kubernetes.client.informer import InformerFactory
 from meshlab.emulate.kubernetes.controllers.base import Controller, KubeEventRecorder
 from meshlab.emulate.kubernetes.controllers.scheduler_filters import (

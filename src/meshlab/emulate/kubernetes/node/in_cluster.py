@@ -5,8 +5,6 @@ neither, so this module proxies its TokenReviews and labels its pod. Both impers
 so RBAC still applies.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

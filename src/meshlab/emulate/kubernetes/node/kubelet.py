@@ -1,7 +1,5 @@
 """The kubelet emulator: register the node, renew its lease, run its pods and report their status."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -3,8 +3,6 @@
 Source: kubernetes v1.36, ``pkg/kubelet/pod/mirror_client.go``.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable, Sequence

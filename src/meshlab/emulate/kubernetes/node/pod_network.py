@@ -5,8 +5,6 @@ preserves across reboots (v1.13.9 ``pkg/machinery/constants``, Overlays). Pods w
 only while the plugin runs. Policies apply only while a plugin that enforces them runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

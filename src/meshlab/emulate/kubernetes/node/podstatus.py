@@ -1,7 +1,5 @@
 """Build the pod status that a kubelet reports from the runtime's state."""
 
-from __future__ import annotations
-
 import datetime
 import hashlib
 

@@ -6,8 +6,6 @@ Otherwise at least one of the selecting policies must allow it.
 Source: kubernetes.io, "Network Policies", and ``networking.k8s.io/v1`` of Kubernetes 1.36.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The container runtime and pod network interfaces that the kubelet depends on."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from pathlib import Path
 from typing import Protocol

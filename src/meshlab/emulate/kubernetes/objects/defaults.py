@@ -1,7 +1,5 @@
 """The defaults that kube-apiserver applies in addition to those in its OpenAPI schemas."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

@@ -14,8 +14,6 @@ References
 Kubernetes documentation, "Server-Side Apply": merge strategy, conflicts, ``managedFields``.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Iterable

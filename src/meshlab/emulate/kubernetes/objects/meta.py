@@ -1,7 +1,5 @@
 """Helpers for object metadata, conditions, timestamps and quantities."""
 
-from __future__ import annotations
-
 import datetime
 import secrets
 import uuid

@@ -1,7 +1,5 @@
 """JSON patch, JSON merge patch and strategic merge patch. Server-side apply is in ``fields``."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

@@ -4,8 +4,6 @@ No encoder is needed, because every client that sends protobuf also accepts JSON
 encoder writes non-pointer fields even when they are empty. The decoder omits these, as Go's JSON encoder would.
 """
 
-from __future__ import annotations
-
 import base64
 import gzip
 import json

@@ -1,7 +1,5 @@
 """The Kubernetes API resources that the emulator serves, with their names, scope, verbs and subresources."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 ALL_VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")

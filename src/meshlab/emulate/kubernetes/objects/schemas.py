@@ -1,7 +1,5 @@
 """Load the published Kubernetes OpenAPI schemas, and check and default objects against them."""
 
-from __future__ import annotations
-
 import copy
 import gzip
 import json

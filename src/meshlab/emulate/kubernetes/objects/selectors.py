@@ -1,7 +1,5 @@
 """Parse and evaluate label and field selectors, in query string and object form."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Any

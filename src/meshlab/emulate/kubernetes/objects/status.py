@@ -1,7 +1,5 @@
 """API errors and their constructors, with the codes, reasons and messages of kube-apiserver."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ kube-apiserver.
 In the validators, `item` is the submitted object and `old` is the stored one, which is absent on creation.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

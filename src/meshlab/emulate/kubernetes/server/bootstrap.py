@@ -1,7 +1,5 @@
 """The objects an API server creates at startup: namespaces, roles, priority classes and the ``kubernetes`` Service."""
 
-from __future__ import annotations
-
 from meshlab.emulate.kubernetes.objects.resources import get_resource_by_kind
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry, WriteOptions

@@ -1,7 +1,5 @@
 """The TLS credentials of control-plane components, real or emulated."""
 
-from __future__ import annotations
-
 import ssl
 from dataclasses import dataclass, field
 

@@ -3,8 +3,6 @@
 Clients such as kubectl read them to learn which API groups and resources exist.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from functools import cache

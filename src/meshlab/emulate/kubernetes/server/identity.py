@@ -2,8 +2,6 @@
 tokens, RBAC and the node authorizer.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterable, Mapping

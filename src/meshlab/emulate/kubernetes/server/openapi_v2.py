@@ -7,8 +7,6 @@ References
 gnostic-models, ``openapiv2/OpenAPIv2.proto``: Document.definitions 9, NamedSchema, Schema.
 """
 
-from __future__ import annotations
-
 import json
 from functools import cache
 from typing import Any

@@ -1,7 +1,5 @@
 """Parse the URL and method of a Kubernetes API request into a resource, object name and verb."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from urllib.parse import unquote

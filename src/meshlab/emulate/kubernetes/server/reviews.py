@@ -1,7 +1,5 @@
 """The emulated API server's handlers for TokenReviews, access reviews (``kubectl auth can-i``) and TokenRequests."""
 
-from __future__ import annotations
-
 import datetime
 
 from meshlab.emulate.kubernetes.objects import meta

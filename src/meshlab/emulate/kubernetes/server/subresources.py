@@ -1,7 +1,5 @@
 """The emulated Kubernetes API server's handlers for the binding, eviction and scale subresources."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.emulate.kubernetes.objects import meta, selectors, status

@@ -1,7 +1,5 @@
 """Server-side tables for ``kubectl get``, with the same columns as kube-apiserver."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Any

@@ -5,8 +5,6 @@ It covers the namespace lifecycle, service accounts, pod priority, Pod Security,
 StorageClass.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import random

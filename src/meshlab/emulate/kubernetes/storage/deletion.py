@@ -2,8 +2,6 @@
 finalizers.
 """
 
-from __future__ import annotations
-
 from meshlab.emulate.kubernetes.objects import meta, status
 from meshlab.emulate.kubernetes.objects.resources import ApiResource
 from meshlab.emulate.kubernetes.objects.status import Object

@@ -1,7 +1,5 @@
 """The etcd storage backend of the emulated Kubernetes API server. It connects to a single etcd member."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

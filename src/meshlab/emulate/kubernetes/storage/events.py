@@ -1,7 +1,5 @@
 """Convert events between core/v1, the stored form, and events.k8s.io/v1."""
 
-from __future__ import annotations
-
 from meshlab.emulate.kubernetes.objects.status import Object
 
 

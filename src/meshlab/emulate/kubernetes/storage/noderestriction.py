@@ -6,8 +6,6 @@ that influence scheduling.
 Source: kubernetes, ``plugin/pkg/admission/noderestriction/admission.go``.
 """
 
-from __future__ import annotations
-
 from meshlab.emulate.kubernetes.objects import meta, status
 from meshlab.emulate.kubernetes.objects.status import Object
 

@@ -1,7 +1,5 @@
 """Maintain field ownership (``managedFields``) during updates and server-side apply."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

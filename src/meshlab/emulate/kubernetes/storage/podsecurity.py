@@ -6,8 +6,6 @@ Kubernetes documentation, "Pod Security Standards"; Talos enforces ``baseline`` 
 ``kube-system``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from meshlab.emulate.kubernetes.objects.defaults import iter_containers

@@ -3,8 +3,6 @@
 Objects and paginated lists come from etcd or from the watch caches, which are in-memory copies of it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -3,8 +3,6 @@
 It creates, updates, applies and deletes objects with the semantics of kube-apiserver.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The key-value storage interface of the emulated Kubernetes API server. `etcd_store` implements it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Protocol

@@ -3,8 +3,6 @@
 Each cache holds the current objects and recent changes of one resource. A single storage watch updates all of them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -6,8 +6,6 @@ here. The proxy connects from the loopback address of the server's machine, so e
 apply.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

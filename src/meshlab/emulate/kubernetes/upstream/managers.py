@@ -4,8 +4,6 @@ Flags, users and files follow Talos v1.13.9 (``controllers/k8s/control_plane_sta
 ``render_secrets_static_pod.go``, ``controllers/secrets/kubernetes.go``).
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

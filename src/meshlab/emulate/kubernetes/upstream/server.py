@@ -1,7 +1,5 @@
 """Run a real ``kube-apiserver``, found on PATH or in ``KUBEBUILDER_ASSETS``, instead of the emulator."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Supervise a real control-plane binary like a static pod, with private files and automatic restarts."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import time

@@ -3,8 +3,6 @@
 The handlers are pure functions from a request and a `SyncState` to an HTTP response.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

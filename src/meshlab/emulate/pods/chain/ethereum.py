@@ -1,7 +1,5 @@
 """The emulated Ethereum node: its RPCs, timing and command-line behaviour."""
 
-from __future__ import annotations
-
 import json
 import math
 import re

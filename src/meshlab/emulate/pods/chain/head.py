@@ -6,8 +6,6 @@ The tip depends only on wall time, so a stopped node falls behind. Values that t
 from the parameter table (group H.*).
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os

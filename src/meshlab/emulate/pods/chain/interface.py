@@ -1,7 +1,5 @@
 """What the emulator needs to stand in for the clients of one blockchain."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal

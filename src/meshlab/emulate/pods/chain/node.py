@@ -3,8 +3,6 @@
 ``python -m meshlab.emulate.pods.chain.node --chain solana --data DIR --listen 127.0.0.1:8899``
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import signal

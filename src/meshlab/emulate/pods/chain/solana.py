@@ -1,7 +1,5 @@
 """The emulated Solana node: its RPCs, timing and command-line behaviour."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from meshlab.emulate.pods.chain.calls import (

@@ -1,7 +1,5 @@
 """The emulated nodes of the registered chains. The containers of a chain without one are placeholders."""
 
-from __future__ import annotations
-
 from meshlab.emulate.pods.chain.calls import HttpReply
 from meshlab.emulate.pods.chain.head import SyncState
 from meshlab.emulate.pods.chain.interface import EmulatedChain

@@ -1,7 +1,5 @@
 """The emulated Tron node: its RPCs, timing and command-line behaviour."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """gRPC errors returned by the emulated Talos API."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any

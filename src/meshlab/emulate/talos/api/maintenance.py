@@ -3,8 +3,6 @@
 That release uses a separate server with few methods. Source: Talos v1.12.11, internal/app/maintenance/server.go.
 """
 
-from __future__ import annotations
-
 from meshlab.emulate.talos.api.errors import TalosRpcError
 
 SERVICES = ("machine.MachineService", "storage.StorageService", "cosi.resource.State")

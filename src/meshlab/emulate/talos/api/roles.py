@@ -1,7 +1,5 @@
 """Role-based access rules of the Talos API."""
 
-from __future__ import annotations
-
 ADMIN = "os:admin"
 OPERATOR = "os:operator"
 READER = "os:reader"

@@ -4,8 +4,6 @@ Decrypted connections are forwarded to a plaintext gRPC server on a Unix socket 
 server identifies the caller by the name of the peer socket.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from dataclasses import dataclass

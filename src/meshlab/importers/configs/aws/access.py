@@ -1,7 +1,5 @@
 """Import AWS security groups, and load balancers with their targets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 

@@ -5,8 +5,6 @@ A gap is a "field: reason" note about an assumed value.
 Attributes are those of the provider hashicorp/aws 5 and 6 (registry.terraform.io/providers/hashicorp/aws).
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator

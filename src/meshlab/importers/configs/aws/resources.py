@@ -1,7 +1,5 @@
 """Terraform resources and the references between them, resolved by id or, before apply, by name."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Resources have no ids yet, so references use placeholders such as ``${aws_subnet
 resolved are omitted and listed.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping

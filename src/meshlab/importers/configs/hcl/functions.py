@@ -3,8 +3,6 @@
 They follow developer.hashicorp.com/terraform/language/functions. An unsupported function yields `Unknown`.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import itertools
 import math

@@ -4,8 +4,6 @@ Follows the native syntax specification (github.com/hashicorp/hcl, hclsyntax/spe
 as ``var``, ``local`` and ``aws_subnet`` to values.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field

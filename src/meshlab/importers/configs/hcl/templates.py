@@ -1,7 +1,5 @@
 """Terraform's file, template and encoding functions, which configurations use for node lists and Talos patches."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

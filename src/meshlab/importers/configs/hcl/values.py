@@ -3,8 +3,6 @@
 A value that cannot be computed from the files is an `Unknown`, which propagates through operations.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import operator

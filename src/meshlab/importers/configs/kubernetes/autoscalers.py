@@ -1,7 +1,5 @@
 """Import Karpenter's NodePools as machine groups with their limits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """Attach PodDisruptionBudgets to the workloads whose pods they select."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

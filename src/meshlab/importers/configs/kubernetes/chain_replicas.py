@@ -1,7 +1,5 @@
 """Read the StatefulSets with which meshlab deploys a chain, one for each replica, as one workload."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

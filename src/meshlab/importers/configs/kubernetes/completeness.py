@@ -4,8 +4,6 @@ The evidence is the record of which reads succeeded, and contradictions between 
 a "key: reason" note that limits what analyses can conclude.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Group pods by their top-level controller, and read the pod template of each controller."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from dataclasses import dataclass, field

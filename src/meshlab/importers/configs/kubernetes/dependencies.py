@@ -1,7 +1,5 @@
 """Infer the `needs` of workloads from the Service addresses in their environments, arguments and ConfigMaps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import cache
 

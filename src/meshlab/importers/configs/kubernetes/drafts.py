@@ -1,7 +1,5 @@
 """The mutable form of a workload while it is being imported."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

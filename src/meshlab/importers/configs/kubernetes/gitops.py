@@ -3,8 +3,6 @@
 Patches and charts are not rendered. A kustomization that uses them is reported as left out.
 """
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from collections.abc import Iterable, Sequence

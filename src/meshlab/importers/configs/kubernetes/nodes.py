@@ -1,7 +1,5 @@
 """Convert Node objects to machines."""
 
-from __future__ import annotations
-
 import math
 import re
 from pathlib import Path

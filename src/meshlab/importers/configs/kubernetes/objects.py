@@ -1,7 +1,5 @@
 """Helpers for importing Kubernetes objects: look them up in a snapshot and parse their quantities and counts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager

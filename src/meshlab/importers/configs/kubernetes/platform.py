@@ -1,7 +1,5 @@
 """Record a workload's platform software, its primary, and whether it uses cluster DNS."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from meshlab.base.parsing.coercion import as_string

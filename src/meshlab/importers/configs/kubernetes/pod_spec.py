@@ -1,7 +1,5 @@
 """Convert a pod spec to the requests and scheduling constraints of a workload."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

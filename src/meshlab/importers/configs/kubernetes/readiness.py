@@ -1,7 +1,5 @@
 """Keep the pods that are not Ready in an imported workload."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.base.parsing.coercion import as_string

@@ -1,7 +1,5 @@
 """Read what right-sizing must respect: containers, LimitRanges, quotas, autoscalers and update strategies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Recognise known software in pod specs: workload profiles, the CNI and the control plane's address ranges."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Find the size of each persistent volume, its driver, and where it can be attached."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

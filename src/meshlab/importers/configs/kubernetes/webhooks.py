@@ -1,7 +1,5 @@
 """Find the admission webhooks that block pod creation while their server is down."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 

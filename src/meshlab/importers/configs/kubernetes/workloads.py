@@ -3,8 +3,6 @@
 Each workload is assembled in a mutable draft. Its gaps are "field: reason" notes on values that had to be assumed.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

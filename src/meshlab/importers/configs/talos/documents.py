@@ -8,8 +8,6 @@ in the single ``version: v1alpha1`` document. From 1.14, most have their own doc
 accepted.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from copy import copy

@@ -1,7 +1,5 @@
 """Convert nodes and their Talos settings to a partial spec, which holds only the values that the files specify."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

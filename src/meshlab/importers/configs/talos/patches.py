@@ -1,7 +1,5 @@
 """Apply the Talos config patches of a template, whether inline or in adjacent files."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Decide whether an imported patch may contain secrets, and so must stay out of the text of the spec."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Import roles, versions, the endpoint and config patches from Terraform's siderolabs/talos provider."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 

@@ -4,8 +4,6 @@ A patch file stays a file unless it must be rewritten. Secrets are not copied in
 takes the place of each secret setting, and a patch that may hold other secrets is saved as a private file.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ Source: budimanjojo/talhelper 39b6979, `pkg/talos/nodeconfig.go` and `multidocs.
 v1alpha1 form in which a talconfig has them; talhelper itself converts them to separate documents.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path

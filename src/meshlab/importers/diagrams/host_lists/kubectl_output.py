@@ -1,7 +1,5 @@
 """Import pasted `kubectl get nodes` output: names, roles, versions and, with `-o wide`, addresses."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

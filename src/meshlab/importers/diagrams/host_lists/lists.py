@@ -1,7 +1,5 @@
 """Import machines from list items, such as ``- master-1: 10.0.0.11 (4 cores)``, and hosts file lines."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Import machines from Markdown tables."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Iterator, Sequence

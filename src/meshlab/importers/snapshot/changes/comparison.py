@@ -5,8 +5,6 @@ A snapshot "covers" a kind if it lists every such object, so that an absent one 
 two masked values can be compared only within one snapshot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 

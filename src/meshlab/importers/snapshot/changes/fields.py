@@ -4,8 +4,6 @@ A snapshot replaces secrets with `MASK`. A record's `fingerprints` show whether 
 `bytes` can be compared across snapshots, and an `int` only within its own.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 Scalings, cordons and reboots come from Events, which the API server keeps for an hour by default.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator, Sequence

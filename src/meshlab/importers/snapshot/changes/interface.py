@@ -1,7 +1,5 @@
 """A change to one object, and the kubectl commands that undo it."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from dataclasses import dataclass

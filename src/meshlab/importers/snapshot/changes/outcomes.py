@@ -3,8 +3,6 @@
 A revision is the `Record` of a ReplicaSet or ControllerRevision. Times are Unix seconds, and 0 if unknown.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from functools import cached_property

@@ -4,8 +4,6 @@ Both are called revisions. A step is one use of a revision: a rollback uses an o
 is an object's kind, namespace and name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

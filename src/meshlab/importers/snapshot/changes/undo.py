@@ -4,8 +4,6 @@ A revision is a ReplicaSet or ControllerRevision. `Outcomes` tells from pods and
 The undo returns to the latest revision that is known to work, or else to the previous one unless that is suspect.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Sequence

@@ -4,8 +4,6 @@
 coverage.
 """
 
-from __future__ import annotations
-
 from meshlab.importers.snapshot.files.inference import snapshot_from_exports
 from meshlab.importers.snapshot.files.reader import is_snapshot_source, read_snapshot
 

@@ -5,8 +5,6 @@ It writes no file for an empty list or a failed request, so a missing file prove
 Omni adds ``omni/resources/TYPE-ID.yaml``.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ A capture is the state of the cluster at one time. An `Export` holds the records
 kinds and namespaces the file lists completely.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any

@@ -4,8 +4,6 @@ A description is parsed into a `Row` of its ``Key: value`` fields. A field's val
 and can be parsed again as a section. The fields identify the kind, whose builder returns the shape of the API's JSON.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Callable, Iterator

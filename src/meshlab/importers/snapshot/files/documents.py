@@ -4,8 +4,6 @@ The objects are added to an `Export`. An intact list also becomes a `Listing`, w
 its kind exists. A damaged or partial list is recorded as a failed read instead.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from itertools import pairwise

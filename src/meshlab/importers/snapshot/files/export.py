@@ -4,8 +4,6 @@ Besides the objects, an `Export` keeps the lists that they came in. `inference` 
 and namespaces were exported completely.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable

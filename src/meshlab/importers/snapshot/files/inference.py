@@ -6,8 +6,6 @@ kind in one scope, which is a namespace or the whole cluster. A record is live i
 manifest. docs/reference/snapshot.md lists the rules.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace

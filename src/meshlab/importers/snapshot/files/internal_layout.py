@@ -3,8 +3,6 @@
 Those versions printed their internal Go types: field names are capitalized, and the metadata is inline.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

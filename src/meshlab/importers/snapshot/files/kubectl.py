@@ -5,8 +5,6 @@ The result is an `Export`: the objects, and the evidence for their "coverage", t
 the text lists every object.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Decide which decoded objects become records, and how much of each is kept."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -4,8 +4,6 @@ There are three kinds of source: a snapshot that meshlab saved (a manifest and a
 of a support bundle, and kubectl output or manifests. Each becomes an `Export`, and these are combined.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

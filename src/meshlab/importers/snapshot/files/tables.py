@@ -4,8 +4,6 @@ The columns of a table identify its kind, and that kind's builder turns each row
 An `Export` collects the records of one file, and a `Listing` those of one table.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from collections.abc import Callable, Mapping

@@ -3,8 +3,6 @@
 The fields are those of Talos 1.5 to 1.14 and Omni 0.30 to 1.10. Omni's YAML has lower-case keys and numeric enums.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Walk files, folders and archives within limits. Nothing is extracted to disk."""
 
-from __future__ import annotations
-
 import io
 import os
 from dataclasses import replace

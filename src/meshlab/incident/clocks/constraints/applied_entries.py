@@ -4,8 +4,6 @@ A starting member replays old changes long after the others. Messages are from e
 storage/mvcc/index.go, kvstore_compaction.go, membership/cluster.go.
 """
 
-from __future__ import annotations
-
 import re
 
 from meshlab.incident.clocks.constraints.interface import ConstraintExtractor

@@ -4,8 +4,6 @@ Go's crypto/x509 reports ``current time 2026-03-11T09:00:48Z is before 2026-03-1
 validity starts when it is issued, or a few minutes earlier.
 """
 
-from __future__ import annotations
-
 import re
 
 from meshlab.incident.clocks.constraints.interface import ConstraintExtractor

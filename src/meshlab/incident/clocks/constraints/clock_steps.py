@@ -4,8 +4,6 @@ ntpd logs before stepping (``clock_step -28821.440207 s``). chronyd (``System cl
 and Talos (``adjusting time (jump) by …``) log afterwards.
 """
 
-from __future__ import annotations
-
 from meshlab.incident.clocks.constraints.interface import ConstraintExtractor
 from meshlab.incident.clocks.constraints.measured_offsets import parse_seconds
 from meshlab.incident.clocks.observations import ClockObservations, ClockReading

@@ -1,7 +1,5 @@
 """Link clocks through Kubernetes deletions and writes that both the client and the API server log."""
 
-from __future__ import annotations
-
 from meshlab.incident.clocks.constraints.interface import ConstraintExtractor
 from meshlab.incident.clocks.observations import ClockObservations, ClockReading
 from meshlab.incident.parse.parsers.interface import LogRecord

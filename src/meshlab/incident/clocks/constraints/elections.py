@@ -3,8 +3,6 @@
 Patterns match etcd-io/raft 3.3 to 3.6 (raft.go, node.go). hashicorp/raft records are matched by kind and term.
 """
 
-from __future__ import annotations
-
 import re
 
 from meshlab.incident.clocks.constraints.interface import ConstraintExtractor

@@ -3,8 +3,6 @@
 The API uses UTC, while the kubelet logs in its machine's zone (kubernetes/kubernetes#92164).
 """
 
-from __future__ import annotations
-
 import re
 
 from meshlab.incident.clocks.constraints.interface import ConstraintExtractor

@@ -3,8 +3,6 @@
 A constraint limits how far two machines' clocks can differ. For example, a Raft vote cannot precede its request.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import ClassVar
 

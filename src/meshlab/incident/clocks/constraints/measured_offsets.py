@@ -6,8 +6,6 @@
 - The node exporter's ``node_time_seconds`` is the machine's time, timestamped by Prometheus.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.incident.clocks.constraints.interface import ConstraintExtractor

@@ -1,7 +1,5 @@
 """Link clocks through meshlab's observer, whose polling detects boots and new leaders promptly."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from meshlab.incident.clocks.constraints.elections import build_leader_key

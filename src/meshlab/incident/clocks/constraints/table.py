@@ -1,7 +1,5 @@
 """The registry of clock constraint extractors."""
 
-from __future__ import annotations
-
 from meshlab.incident.clocks.constraints.applied_entries import AppliedEntryExtractor
 from meshlab.incident.clocks.constraints.certificates import CertificateTimeExtractor
 from meshlab.incident.clocks.constraints.clock_steps import ClockStepExtractor

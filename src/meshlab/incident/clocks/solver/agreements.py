@@ -17,8 +17,6 @@ Two hazards shape the code:
   sort chronologically (see `clocks.readings`).
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Solve difference constraints to bound each clock's offset."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Hashable, Mapping
 from typing import NamedTuple

@@ -4,8 +4,6 @@ An offset is true time minus a clock's reading. It is computed per era, the peri
 adjustments of a clock. Eras are the nodes of a graph whose edges bound the difference between two offsets.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Mapping, Sequence

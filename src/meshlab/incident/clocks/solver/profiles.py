@@ -1,7 +1,5 @@
 """Share a clock's offset between all logs of its machine, allowing for different time zones."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass

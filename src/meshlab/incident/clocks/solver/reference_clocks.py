@@ -1,7 +1,5 @@
 """Choose which clocks to trust when only their relative offsets are known."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from meshlab.incident.clocks.observations import UTC

@@ -4,8 +4,6 @@ A step is a sudden adjustment of a clock, a cut is the window that contains it, 
 two steps. A placement is a candidate solution: a set of cuts and a relative offset for each era.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections import defaultdict

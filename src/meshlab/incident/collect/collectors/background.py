@@ -1,7 +1,5 @@
 """Run requests with a timeout, each in a daemon thread that is abandoned if the timeout expires."""
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Sized

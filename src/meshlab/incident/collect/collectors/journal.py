@@ -1,7 +1,5 @@
 """Collect the journal of local provisioning runs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Collect user-supplied files that the API clients cannot fetch, such as Vault audit logs and VPC flow logs."""
 
-from __future__ import annotations
-
 import gzip
 from collections.abc import Iterable, Iterator
 from functools import partial

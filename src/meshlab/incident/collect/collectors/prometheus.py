@@ -1,7 +1,5 @@
 """Collect Prometheus series about Raft leaders, disks, clocks, resource use, latency and chain nodes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from functools import partial

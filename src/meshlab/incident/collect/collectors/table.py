@@ -1,7 +1,5 @@
 """The registry of evidence collectors."""
 
-from __future__ import annotations
-
 from meshlab.incident.collect.collectors.aws import find_aws_sources
 from meshlab.incident.collect.collectors.etcd import find_etcd_sources
 from meshlab.incident.collect.collectors.interface import Collector

@@ -1,7 +1,5 @@
 """Collect health, seal status, Raft membership and autopilot state from Vault pods."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any

@@ -3,8 +3,6 @@
 Start with `open_evidence`. Its result yields each copy and lists unreadable inputs, with reasons, in `not_read`.
 """
 
-from __future__ import annotations
-
 from meshlab.incident.collect.files.opening import EVIDENCE_LIMITS, open_evidence
 from meshlab.incident.collect.files.source import EvidenceFile, UnreadFile
 

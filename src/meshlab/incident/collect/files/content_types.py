@@ -1,7 +1,5 @@
 """Detect file types from the first bytes, and normalize text."""
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections.abc import Iterable, Iterator

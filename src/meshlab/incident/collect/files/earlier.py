@@ -1,7 +1,5 @@
 """The evidence that an incident folder already has, and how a new file relates to it."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Sequence

@@ -4,8 +4,6 @@ To support another layout, add an entry to `LAYOUTS` and a test case. Patterns m
 the first match wins.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Mapping

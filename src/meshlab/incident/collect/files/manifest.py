@@ -1,7 +1,5 @@
 """Read a collection manifest to report which evidence is missing or incomplete."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable

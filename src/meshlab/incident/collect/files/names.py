@@ -1,7 +1,5 @@
 """Turn untrusted file and archive member names into safe, unique relative paths."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import sys

@@ -1,7 +1,5 @@
 """Unpack input paths and copy each text file into the incident folder, with secrets masked."""
 
-from __future__ import annotations
-
 import stat
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator

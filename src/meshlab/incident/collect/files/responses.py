@@ -1,7 +1,5 @@
 """Split a large Prometheus response, which is a single line, so that it can be parsed in bounded memory."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 

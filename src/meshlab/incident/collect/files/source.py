@@ -1,7 +1,5 @@
 """Result types for importing evidence files."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path

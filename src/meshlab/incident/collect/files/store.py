@@ -3,8 +3,6 @@
 The store writes to a scratch folder. `incident.store.folder` commits that to the user's folder.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

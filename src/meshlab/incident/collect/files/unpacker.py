@@ -1,7 +1,5 @@
 """Unpack evidence: the names of its files, and the limit on its expansion."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import BinaryIO

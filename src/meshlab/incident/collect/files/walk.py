@@ -1,7 +1,5 @@
 """List the files under an input path without following symlinks inside folders."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -4,8 +4,6 @@ Examples are elections, reboots and Vault being sealed. Each change happened bet
 the response that shows it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 

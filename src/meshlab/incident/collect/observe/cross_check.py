@@ -4,8 +4,6 @@ The outcome ``silent`` means that the target did not respond. ``no-path`` means 
 to it, so its state is unknown. The ``management`` probe checks Omni.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Reports are keyed by machine, with None for a member that could not be probed. A state of None is unknown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from meshlab.incident.collect.observe.readings import NO_RESPONSE, EtcdMemberReport, VaultPodStatus

@@ -1,7 +1,5 @@
 """Measure how close each Raft group came to losing quorum, and for how long."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import pairwise

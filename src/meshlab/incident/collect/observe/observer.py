@@ -1,7 +1,5 @@
 """Poll probes and record their samples. Each probe has its own thread, so a hung target delays no other."""
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

@@ -4,8 +4,6 @@ A part is a unit below the level of a machine or service, such as one etcd membe
 `simulate.run.parts`). A mark is the state that one sample shows, with the time span of its request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby

@@ -1,7 +1,5 @@
 """The probe interface and its errors. A probe checks one component and enforces its own timeout."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Protocol

@@ -4,8 +4,6 @@ Each sample becomes a mark: the component state that it shows, with the time spa
 then merges marks into periods. "Chain" means a blockchain node, and "management" means Omni.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 A sample is the result of one health check of one component. A watch is one session of recording a live cluster.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import threading

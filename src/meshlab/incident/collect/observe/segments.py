@@ -1,7 +1,5 @@
 """Merge marks (values seen by single probes) into segments of constant value, leaving gaps where unknown."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise

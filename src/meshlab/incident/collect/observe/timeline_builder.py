@@ -4,8 +4,6 @@ Each sample becomes a mark, the state that it shows. Equal consecutive marks are
 become the timeline's intervals. There are no side effects, so a recording can be evaluated again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Find files whose clocks disagree, by the times at which they show the same block heights."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import timedelta, timezone

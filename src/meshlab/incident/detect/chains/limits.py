@@ -1,7 +1,5 @@
 """Detect blockchain nodes that ran out of memory mappings, file descriptors or disk space."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from meshlab.incident.detect.bursts import build_finding, group_bursts

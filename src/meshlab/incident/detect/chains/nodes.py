@@ -3,8 +3,6 @@
 "Chain" means the blockchain that a node follows, such as Solana.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable, Mapping

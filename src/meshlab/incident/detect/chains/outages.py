@@ -1,7 +1,5 @@
 """Report the periods in which a chain replica did not follow its chain."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace

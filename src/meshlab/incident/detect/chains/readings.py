@@ -1,7 +1,5 @@
 """Find the chain replicas in the evidence, and read their heads from logs, metrics and probes."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Detect blockchain nodes that reject blocks, because of a missed upgrade or diverged state."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from itertools import pairwise

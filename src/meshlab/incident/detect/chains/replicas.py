@@ -1,7 +1,5 @@
 """The states of each chain replica in an incident."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Collection, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Detect blockchain nodes that rewound to an earlier block, usually after an unclean shutdown."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise

@@ -8,8 +8,6 @@ Each of these gives a series of `Observation`s, from any client of the replica. 
 The periods that it proves replace the states that were derived from the heights.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Mapping, Sequence

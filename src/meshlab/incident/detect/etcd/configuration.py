@@ -1,7 +1,5 @@
 """Reconstruct etcd membership from member lists and Raft logs, and describe its fault tolerance."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Detect slow disk syncs, late heartbeats and slow requests in etcd logs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.base.units import humanize_duration

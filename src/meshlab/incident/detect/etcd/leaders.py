@@ -3,8 +3,6 @@
 The messages come from etcd-io/raft (raft.go, node.go). Terms only increase, so they order leaders without clocks.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator, Sequence

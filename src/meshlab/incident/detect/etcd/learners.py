@@ -1,7 +1,5 @@
 """Detect etcd learners that are not promoted, and the machines that they block from joining."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Detect etcd membership faults: removed members that still run, dead voters, split clusters and lost data."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Detect etcd members that their peers cannot reach, from logs and from metrics."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 

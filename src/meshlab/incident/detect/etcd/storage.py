@@ -1,7 +1,5 @@
 """Detect etcd storage faults: NOSPACE and CORRUPT alarms, fragmentation and damaged data files."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Detect Kubernetes API servers that fail while etcd or the other API servers are healthy."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S

@@ -1,7 +1,5 @@
 """Detect deleted Node objects and kubelets that cannot renew their lease."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from meshlab.base.units import humanize_duration

@@ -3,8 +3,6 @@
 Also provides helpers that name the pod and workload of a log row.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Detect EC2 instances that were terminated, stopped or impaired, or that failed to launch."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Collection, Iterator, Sequence

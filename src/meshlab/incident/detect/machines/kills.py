@@ -1,7 +1,5 @@
 """Detect processes that were killed by the kernel's OOM killer or by an unexplained SIGKILL."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Detect Talos services that restart or fail health checks, and pods killed by the Talos OOM controller."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 The messages come from hashicorp/raft 1.1 to 1.7 (raft.go, replication.go) and Vault's core (ha.go).
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

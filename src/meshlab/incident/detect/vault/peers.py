@@ -1,7 +1,5 @@
 """Detect unreachable Vault peers, wrong cluster addresses and elections without a winner."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Helpers to name Vault servers by their pods and to select their log rows."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.incident.detect.interface import Evidence

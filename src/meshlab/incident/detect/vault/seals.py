@@ -1,7 +1,5 @@
 """Detect Vault servers that stay sealed or uninitialized."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Detect Vault servers that were removed from the Raft cluster or are reachable in only one direction."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Find the lines of one object in the output of ``kubectl describe``, and the rows of its events."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 Terminals wrap long lines anywhere, so a string that is open at the end of a line continues on the next.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

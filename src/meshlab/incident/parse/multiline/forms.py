@@ -1,7 +1,5 @@
 """Parse the label-value listings ("forms") that vault and talosctl print for a single object."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

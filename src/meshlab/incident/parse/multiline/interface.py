@@ -1,7 +1,5 @@
 """The interface of multi-line layouts: detect the first line, collect the rest, and yield records."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@ See systemd's docs/JOURNAL_EXPORT_FORMATS.md. A value with newlines or unprintab
 holds only its key. It consists of a little-endian 64-bit length, the bytes and a newline.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The registry of multi-line layouts, in the order in which they are tried."""
 
-from __future__ import annotations
-
 from meshlab.incident.parse.multiline.descriptions import begin_description
 from meshlab.incident.parse.multiline.documents import begin_json
 from meshlab.incident.parse.multiline.forms import begin_form

@@ -1,7 +1,5 @@
 """Terminal tables: aligned columns (kubectl) and boxed tables (etcdctl, AWS CLI)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Two-line records: log lines copied from the Omni web UI, and the output of ``talosctl events``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """YAML output of talosctl and kubectl. Each ``---``-separated document becomes an item."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from itertools import pairwise

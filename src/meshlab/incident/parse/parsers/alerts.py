@@ -5,8 +5,6 @@ start differently. Alertmanager gives the time at which the alert fired. Prometh
 condition began to hold, which is earlier by the rule's ``for``. The field ``is_delayed`` marks the former.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -5,8 +5,6 @@ Supported formats: CloudTrail records 1.08 to 1.11, ``describe-scaling-activitie
 version 2 to 5.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Parse error messages that have no timestamp or program name, such as command output or pasted text."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.incident.parse.parsers.classifier import GENERIC_ERROR_CLASSIFIER

@@ -1,7 +1,5 @@
 """Classify log messages with the pattern tables in ``data/messages``, and normalize log levels."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache, cached_property, lru_cache

@@ -5,8 +5,6 @@ Formats follow kubelet's pkg/kubelet/kuberuntime/logs (CRI, Docker's json-file),
 Rancher's log viewer, and the logfmt of containerd, dockerd, CRI-O and Prometheus.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any

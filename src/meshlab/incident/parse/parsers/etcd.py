@@ -4,8 +4,6 @@ The JSON logs are written by zap, a Go logging library that other programs use t
 etcd 3.3 to 3.6 and etcd-io/raft (raft.go, node.go); see ``data/messages/etcd.yaml``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Lines that no parser accepts. Their text is kept, with whatever time, level and failure can be recognized."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.incident.parse.parsers.classifier import GENERIC_ERROR_CLASSIFIER, normalize_level

@@ -1,7 +1,5 @@
 """The base class of log parsers, and the record type that they produce."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple

@@ -3,8 +3,6 @@
 Journal and sample timestamps come from the clock of the host that ran meshlab.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from meshlab.incident.collect.observe.samples import FORMAT

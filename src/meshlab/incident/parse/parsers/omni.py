@@ -6,8 +6,6 @@ omnictl/output. Messages of Omni's embedded etcd (component ``embedded_etcd``) a
 cluster's etcd.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any

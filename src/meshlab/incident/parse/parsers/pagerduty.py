@@ -4,8 +4,6 @@ A page is an alert with the incident's title. Its trigger, acknowledgement and r
 which the field ``page`` joins.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import datetime, timedelta
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Log parsers from the entry point group ``meshlab.log_parsers``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 

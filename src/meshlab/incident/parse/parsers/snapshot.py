@@ -5,8 +5,6 @@ evidence as log records, so each line becomes at least one. `with_state` attache
 `store.snapshot` rebuild the state later. docs/reference/snapshot.md describes the format.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from meshlab.base.parsing.coercion import as_number, as_string, as_strings

@@ -1,7 +1,5 @@
 """Attach the snapshot record of an object to the log record that describes it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.importers.snapshot import Record

@@ -1,7 +1,5 @@
 """The registry of log parsers, in the order in which they are tried."""
 
-from __future__ import annotations
-
 from meshlab.incident.parse.parsers.aws import AwsParser
 from meshlab.incident.parse.parsers.commands.reader import CommandOutputParser
 from meshlab.incident.parse.parsers.containers import ContainerParser

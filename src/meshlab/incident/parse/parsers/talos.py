@@ -6,8 +6,6 @@ can be up to a second late, and a clock step shifts all of them. A machine witho
 1970.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any

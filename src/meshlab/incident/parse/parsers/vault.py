@@ -6,8 +6,6 @@ ha.go, raft.go, expiration.go, request_handling.go, audit_broker.go). Consul use
 recognized by its modules.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any

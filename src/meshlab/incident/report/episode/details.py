@@ -1,7 +1,5 @@
 """The sections of a report in its appendix: replay, findings, other episodes, state, clocks and files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 

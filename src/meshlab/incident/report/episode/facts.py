@@ -1,7 +1,5 @@
 """Collect the facts of the report for the selected episode, whatever its evidence."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The candidates for the timeline of an episode: changes, symptoms, failing objects and recoveries."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """What the probes of a recording add to a report: state changes, quorum margins and limits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from meshlab.base.reporting.blocks import Section, Statement

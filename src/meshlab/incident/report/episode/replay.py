@@ -1,7 +1,5 @@
 """Replay the stated faults, or else the first cause of the selected episode, and compare that with the evidence."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The trigger and the changes of a diagnosis as entries, for the terminal, the report and the notebook."""
 
-from __future__ import annotations
-
 from meshlab.importers.snapshot.files.captures import MIXED_CAPTURES
 from meshlab.incident.report.from_logs.content import Entry, excerpt
 from meshlab.incident.report.from_logs.summary import Times, seconds

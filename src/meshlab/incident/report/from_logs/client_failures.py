@@ -1,7 +1,5 @@
 """The entries about clients whose requests kept failing."""
 
-from __future__ import annotations
-
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.impact.client_failures import describe_failures, select_client_failures
 from meshlab.incident.report.from_logs.content import Entry

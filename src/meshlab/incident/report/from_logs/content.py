@@ -1,7 +1,5 @@
 """The diagnosis of imported logs as entries, shared by the terminal, the report and the notebook."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple

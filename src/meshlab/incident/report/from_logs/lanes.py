@@ -1,7 +1,5 @@
 """The timeline figure of imported logs: a lane per component, and an axis that skips periods without events."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from typing import NamedTuple

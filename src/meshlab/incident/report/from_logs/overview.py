@@ -1,7 +1,5 @@
 """The overview of a diagnosis, as commands and notebooks show it: state, cause, decisive line, impact and next step."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """What a diagnosis has besides its overview. A command prints it with ``--verbose``, and a notebook folds it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.incident.report.from_logs import content

@@ -1,7 +1,5 @@
 """The chain replicas of a summary: which were out in the selected episode."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import groupby
 from typing import NamedTuple

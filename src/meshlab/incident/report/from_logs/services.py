@@ -1,7 +1,5 @@
 """The entries about chain replicas, their Services and the logs of failing programs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -3,8 +3,6 @@
 Times are UTC, corrected for clock offsets.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

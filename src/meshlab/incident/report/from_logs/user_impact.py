@@ -1,7 +1,5 @@
 """Open the headline of a diagnosis with what users saw, if requests or probes measured that."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from meshlab.incident.episodes.selection import select

@@ -5,8 +5,6 @@ v1alpha1 form, and converts at the edges. Source: v1.14.1 pkg/machinery/config (
 `V1Alpha1ConflictValidate` of each type).
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping

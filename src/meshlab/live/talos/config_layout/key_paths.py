@@ -1,7 +1,5 @@
 """Read, write and remove values at dotted paths in a config document."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

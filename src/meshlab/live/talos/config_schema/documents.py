@@ -3,8 +3,6 @@
 Source: v1.14.1 pkg/machinery/config/generate/kubernetes.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from copy import deepcopy
 from typing import Any

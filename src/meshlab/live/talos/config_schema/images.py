@@ -1,7 +1,5 @@
 """The container images that a machine config names."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 

@@ -4,8 +4,6 @@ Each key maps to a nested table, to a list containing the table for its elements
 values (scalars, free-form maps, and Kubernetes structures that Talos passes through).
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 Table = dict[str, Any]

@@ -3,8 +3,6 @@
 `contributing/guide.md` explains how to add the next version.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

@@ -5,8 +5,6 @@ The supported subset follows v1.13.9 pkg/machinery/cel/celenv/celenv.go (DiskLoc
 rejected.
 """
 
-from __future__ import annotations
-
 import re
 
 DISK_FIELD_TYPES = {

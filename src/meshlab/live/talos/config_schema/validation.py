@@ -1,7 +1,5 @@
 """Validate a machine config at least as strictly as the specified Talos minor version."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Iterable, Iterator, Mapping, Set

@@ -1,7 +1,5 @@
 """Validators for machine config values (Talos v1.13.9 pkg/machinery/config/types, labels, kubelet)."""
 
-from __future__ import annotations
-
 import base64
 import ipaddress
 import re

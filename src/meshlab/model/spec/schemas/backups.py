@@ -1,7 +1,5 @@
 """The schema of the key `backups`."""
 
-from __future__ import annotations
-
 import re
 
 from pydantic import Field, ValidationInfo, field_validator

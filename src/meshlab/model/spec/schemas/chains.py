@@ -1,7 +1,5 @@
 """The schema of the keys that configure a chain's clients, and the checks of their values."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from pathlib import PurePath

@@ -1,7 +1,5 @@
 """The schema of a spec file, as pydantic models. `json_schema` exports it for editors."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal
 
 from pydantic import Field, StringConstraints

@@ -1,7 +1,5 @@
 """The schema of the fields that all components share."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from meshlab.base.distribution import Distribution

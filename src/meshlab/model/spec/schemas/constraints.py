@@ -1,7 +1,5 @@
 """The schema of the constraints on scheduling, evicting and admitting pods."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pydantic import ConfigDict, Field, model_validator

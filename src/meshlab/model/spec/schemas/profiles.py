@@ -1,7 +1,5 @@
 """The schema of a platform profile, as the `profiles` key of a spec and ``data/platform.yaml`` write it."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from pydantic import AfterValidator, Field, StringConstraints

@@ -1,7 +1,5 @@
 """The schema types of values that only provisioning uses: patches, images, extensions and AWS IDs."""
 
-from __future__ import annotations
-
 import re
 from functools import partial
 from pathlib import PurePath

@@ -1,7 +1,5 @@
 """The spec keys that right-sizing reads: the containers of a workload, and the rules for their requests."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from pydantic import BeforeValidator, Field, WithJsonSchema

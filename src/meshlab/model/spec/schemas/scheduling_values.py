@@ -1,7 +1,5 @@
 """Spec values for scheduling: CPU quantities, labels, selectors, taints, host ports and pod counts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from datetime import date

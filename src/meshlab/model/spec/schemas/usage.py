@@ -1,7 +1,5 @@
 """The schema of a spec's measurements."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from pydantic import BeforeValidator, ConfigDict, Field, StringConstraints, model_validator

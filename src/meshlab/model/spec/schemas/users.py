@@ -1,7 +1,5 @@
 """The schema of the groups of users that call the chains from outside the cluster."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from meshlab.model.spec.schemas.base import Name, SpecModel

@@ -1,7 +1,5 @@
 """Pydantic field types for quantities, distributions, addresses and ports, each with its JSON Schema."""
 
-from __future__ import annotations
-
 import ipaddress
 import math
 from statistics import NormalDist

@@ -1,7 +1,5 @@
 """Checks of the chains' Services and of the names that are derived for them. They need the built topology."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -5,8 +5,6 @@ that lead to a value. `related_paths` are the other values that the rule read: i
 them with a placeholder, the violation is dropped.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections import Counter

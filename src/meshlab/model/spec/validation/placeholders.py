@@ -1,7 +1,5 @@
 """Track the invalid spec values that error recovery replaced so that validation could continue."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from meshlab.model.spec.validation.source_map import KeyPath

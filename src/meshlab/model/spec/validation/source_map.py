@@ -1,7 +1,5 @@
 """Map key paths to line and column positions in a YAML file."""
 
-from __future__ import annotations
-
 from typing import Any
 
 KeyPath = tuple[str | int, ...]

@@ -1,7 +1,5 @@
 """Apply the spec validation rules to a topology that was built in code."""
 
-from __future__ import annotations
-
 from meshlab.model.spec.validation.violation import SpecViolation
 from meshlab.model.topology import Topology
 

@@ -1,7 +1,5 @@
 """The result type of the spec validation rules."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from meshlab.model.spec.validation.source_map import KeyPath

@@ -4,8 +4,6 @@ Each rule yields `SpecViolation(path, message, hint, related_paths)`. A path is 
 value. A violation is dropped if schema recovery has put a placeholder at one of its `related_paths`.
 """
 
-from __future__ import annotations
-
 import csv
 from collections import Counter
 from collections.abc import Collection, Iterator

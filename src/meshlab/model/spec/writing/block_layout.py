@@ -5,8 +5,6 @@ A component's `gaps` are ``field: reason`` notes on the values that an import ha
 libyaml formats the scalars but cannot write comments. A library that can takes 7 ms per machine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from typing import Any

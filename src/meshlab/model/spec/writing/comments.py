@@ -1,7 +1,5 @@
 """Find the comments of a spec, and tell those that `meshlab init` wrote from the user's."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from typing import NamedTuple

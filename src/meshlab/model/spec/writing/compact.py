@@ -4,8 +4,6 @@ A merge writes a list item as ``<<: *anchor`` plus the keys in which it differs 
 The `anchors` argument is the set of anchor names in use, to which new ones are added.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any

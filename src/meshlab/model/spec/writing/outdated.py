@@ -4,8 +4,6 @@ A comment's meaning is unknown, so names decide. A sentence is deleted if it nam
 has left the machine in whose entry it stands. The user's comments and anchors are not touched.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Recognise the entries of a spec document that an edit has renamed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -11,8 +11,6 @@ YAML merges need care, because a change to an anchor's mapping reaches every map
 values from elsewhere. ``<<: &a {...}`` defines "shared" values in place, for its own mapping and later ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from difflib import SequenceMatcher
 from itertools import zip_longest

@@ -7,8 +7,6 @@ A "gap" is the text before an entry: the separator and any comments. A comment i
 otherwise the user's. A flow collection is written with brackets, and a block collection with indentation.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence

@@ -10,8 +10,6 @@ that out as text. Three rules keep the round trip exact:
   under ``assumed``. If the user edits the field, the two differ, and the loader drops the gap.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import fields, replace
 from functools import lru_cache

@@ -11,8 +11,6 @@ Every change that the backup or snapshot lacks is lost. Planning therefore refus
 regain it. For a cluster that Omni manages, it refuses with Omni's own procedure.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Source: Omni documentation, "Restore etcd of a cluster managed by cluster templates", and omnictl v1.10.4.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Plan recovering Vault from permanent quorum loss, by resetting its Raft membership with peers.json."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from meshlab.live.target import Target

@@ -1,7 +1,5 @@
 """Plan restoring Vault from a snapshot, and list the changes that the restore would discard."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
 from datetime import UTC, datetime

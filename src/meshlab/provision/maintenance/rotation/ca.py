@@ -3,8 +3,6 @@
 There are three phases: trust the new CA ("accepted"), issue from it ("issuing"), and drop the old CA ("alone").
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Plan rotating the JWT secret that Ethereum's clients use for the Engine API."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from meshlab.live.target import Target

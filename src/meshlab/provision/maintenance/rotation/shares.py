@@ -1,7 +1,5 @@
 """Plan an online rekey of Vault, which replaces its unseal key shares."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.live.target import Target

@@ -1,7 +1,5 @@
 """Pack a workspace's secrets, journal and plans into one zip archive in memory, and unpack it into another."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Decide between a local copy of the state and the version in its bucket. The two are never combined."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum, auto
 

@@ -1,7 +1,5 @@
 """Download and upload the shared state. Each upload is conditional on the version that this copy last saw."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import secrets

@@ -1,7 +1,5 @@
 """Keep a cluster in one AWS account and region: anywhere else, all of its resources appear to be deleted."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple

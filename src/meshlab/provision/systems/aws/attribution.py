@@ -1,7 +1,5 @@
 """Find out from CloudTrail who changed an AWS resource outside meshlab."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """Translate the spec's firewall into security group rules."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The check that a destroy has left nothing on AWS."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from meshlab.provision.plan.declaration import Declaration

@@ -1,7 +1,5 @@
 """Ask the cluster's bill what a step's resource costs. The prices and their rules are in `meshlab.capacity.cost`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from meshlab.capacity.cost.aws import price_public_addresses

@@ -4,8 +4,6 @@ The target file's `reach` rules say how to connect to an address range: `by` pub
 private route such as a VPN, or a Talos endpoint. In direct mode, meshlab calls each machine's Talos API itself.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Plan steps that create and delete the AWS network, security group, keys, instances and addresses."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

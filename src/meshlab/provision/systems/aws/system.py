@@ -1,7 +1,5 @@
 """Register the AWS operations, plan steps and verification checks."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.provision.plan.builder import PlanBuilder

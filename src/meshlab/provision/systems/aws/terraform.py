@@ -3,8 +3,6 @@
 Attributes are those of the provider hashicorp/aws 6 (registry.terraform.io/providers/hashicorp/aws).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

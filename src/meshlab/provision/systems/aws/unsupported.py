@@ -1,7 +1,5 @@
 """Reject AWS designs that can be simulated and priced but not provisioned."""
 
-from __future__ import annotations
-
 from meshlab.model import Topology
 from meshlab.model.components import MachineGroup
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder

@@ -4,8 +4,6 @@ Each `VerificationResult` has a claim, what was measured, and whether the claim 
 its claim if the check cannot run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.provision.systems.aws.calls import CLUSTER_TAG, translate_aws_errors

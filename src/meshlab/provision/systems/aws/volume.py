@@ -1,7 +1,5 @@
 """The settings of an instance's root EBS volume."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from meshlab.live.aws.volumes import Volume

@@ -6,8 +6,6 @@ The request comes from the operator's computer, but the pods download the archiv
 hosts. So an error that can depend on the network leaves the archive unchecked, and only an approval can waive that.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlsplit

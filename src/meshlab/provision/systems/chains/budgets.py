@@ -1,7 +1,5 @@
 """Plan steps for the PodDisruptionBudgets of the chains. Each Service has at most one."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from meshlab.model import Workload

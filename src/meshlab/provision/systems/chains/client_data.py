@@ -3,8 +3,6 @@
 The consensus client has one folder on the data volume. Everything else belongs to the execution client.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 

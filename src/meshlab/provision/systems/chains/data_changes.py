@@ -12,8 +12,6 @@ New settings can lose data in two ways:
   volume, but the client no longer uses them.
 """
 
-from __future__ import annotations
-
 from pathlib import PurePosixPath
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The chain replicas that a cluster has. Plans start from these, so that a replica keeps its name and its data."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

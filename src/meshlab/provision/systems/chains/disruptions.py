@@ -10,8 +10,6 @@ the plan is made, so a disruptive operation asks them for a new block just befor
 An operation that erases or prunes data also needs consent in the approval, and proof that the replica can start again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any

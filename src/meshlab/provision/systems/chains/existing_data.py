@@ -5,8 +5,6 @@ cannot start with the existing data, it needs a resync, which erases the data an
 clients, as on Ethereum, a resync can be limited to one of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from meshlab.model.chains.replicas import ChainReplica

@@ -5,8 +5,6 @@ replica of a young private network, or one that was an archive node, has yet to 
 also starts on data that is corrupt in this way, so an upgrade is always a way out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from meshlab.live.chains import read_head

@@ -1,7 +1,5 @@
 """Notices about images that are missing, open or may lack a fork, and the refusal of open ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from meshlab.base.environment.clock import today

@@ -1,7 +1,5 @@
 """Decide from successive samples of a replica's head whether it follows its chain."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Iterable
 

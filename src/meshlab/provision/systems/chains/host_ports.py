@@ -1,7 +1,5 @@
 """Find the chain APIs that a plan without machine steps would open on a host, where no NetworkPolicy applies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.base.messages.sanitize import join_names

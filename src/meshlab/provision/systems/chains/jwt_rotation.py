@@ -1,7 +1,5 @@
 """Rotate the Engine API JWT secret. Ethereum's execution and consensus clients read it only at startup."""
 
-from __future__ import annotations
-
 import secrets
 from dataclasses import dataclass, replace
 

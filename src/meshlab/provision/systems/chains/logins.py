@@ -1,7 +1,5 @@
 """Refuse a spec that holds a login, and wait for the Secret in which the user keeps it instead."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from meshlab.base.messages.sanitize import join_names

@@ -12,8 +12,6 @@ An export always uses `SERVICE_LABEL`. The pods of a former spec keep running be
 on which other workloads the spec has.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from itertools import count

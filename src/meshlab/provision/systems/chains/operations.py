@@ -1,7 +1,5 @@
 """Wait for a chain replica: until it answers RPC calls, or until it follows the head of its chain."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable

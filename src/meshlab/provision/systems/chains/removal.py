@@ -5,8 +5,6 @@ erase and delete its volumes, delete its other objects, and finally its Stateful
 steps that the next one needs. A `ReplicaGuard` names the other replicas that must serve, or have a copy of the data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

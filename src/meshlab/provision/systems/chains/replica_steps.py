@@ -1,7 +1,5 @@
 """The steps from which rollouts, removals and resyncs are made: wait for a replica, stop it, and erase its data."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

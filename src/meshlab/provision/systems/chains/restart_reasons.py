@@ -1,7 +1,5 @@
 """Say in plain words why a replica's pod restarts. A new release of meshlab can be the cause, and not the spec."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

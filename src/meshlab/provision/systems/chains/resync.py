@@ -1,7 +1,5 @@
 """Estimate how long a blockchain node syncs when it is new, or after its machine or disk is replaced."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.live.chains import get_pinned_machine

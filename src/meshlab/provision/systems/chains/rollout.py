@@ -12,8 +12,6 @@ Three hazards shape the order:
 - A replica that was unready in the plan can be Ready when its step runs. So no two pods are replaced at once.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ A `PlannedService` is a Service of the spec with its selector, and with the `exi
 it will select. Several workloads can share one. It has a main name and may have aliases, each a Service object.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from ipaddress import ip_network

@@ -5,8 +5,6 @@ once the spec has dropped it. Each ``add_`` function adds steps to the `PlanBuil
 steps need.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ the pod's Ready condition is cleared first. The kubelet restores that condition 
 nothing to repair. Removing a label would need a repair, and would take the pod from its StatefulSet.
 """
 
-from __future__ import annotations
-
 from meshlab.base.parsing.coercion import dig
 from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.provision.systems.chains.pods import is_serving

@@ -1,7 +1,5 @@
 """Compare the sysctls that a plan gives to its machines with the limits that chain nodes need."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Register the operations, plan steps and verification checks of the blockchain ("chain") nodes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.provision.plan.builder import PlanBuilder

@@ -1,7 +1,5 @@
 """Verify after a bring-up that each blockchain ("chain") node serves from the right worker and disk."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.model.chains.replicas import NAMESPACE as CHAINS_NAMESPACE

@@ -1,7 +1,5 @@
 """Plan steps that create and grow the volumes of a chain replica."""
 
-from __future__ import annotations
-
 from meshlab.base.units import humanize_bytes
 from meshlab.live.talos.resources import VOLUME_STATUS
 from meshlab.model import MeshlabError

@@ -4,8 +4,6 @@ Ownership alone does not show that. Whoever creates an object without server-sid
 whoever undoes an edit by hand still owns the field.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

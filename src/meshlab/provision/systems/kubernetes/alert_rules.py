@@ -4,8 +4,6 @@ Neither Vault nor Prometheus has a metric for that date, so the rule contains it
 the step runs, because the same run may issue or renew the certificate.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Record which workloads are Ready before nodes go down, and compare a later snapshot with that record."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Collection, Iterator

@@ -3,8 +3,6 @@
 A pod reads the CA only at startup, so it rejects an API server certificate that a new CA has signed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Error translation for Kubernetes API calls, and predicates on object status."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any

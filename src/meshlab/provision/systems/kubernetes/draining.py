@@ -1,7 +1,5 @@
 """Operations that drain, uncordon and delete a Kubernetes Node."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

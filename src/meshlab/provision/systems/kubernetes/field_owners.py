@@ -10,8 +10,6 @@ References
 Kubernetes documentation, "Server-Side Apply".
 """
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Collection, Mapping

@@ -7,8 +7,6 @@ step applies only flannel's objects, as Talos has rendered them and under its fi
 Source: siderolabs/talos v1.14.9, ``controllers/k8s/manifest.go`` and ``manifest_apply.go``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any

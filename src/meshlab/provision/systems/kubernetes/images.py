@@ -1,7 +1,5 @@
 """Preflight check: every container image of a bring-up exists, is accessible and fits its nodes' architecture."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Name the entries of the lists in a Kubernetes object, and describe them without their secrets."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Delete LoadBalancer Services, and with them their AWS load balancers, before the VPC is deleted."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

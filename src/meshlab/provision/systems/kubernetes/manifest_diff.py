@@ -20,8 +20,6 @@ a controller:
 - An earlier manifest can take the place of the live object. It is compared as one atomic value without digests.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Require that NetworkPolicies are enforced, and announce the traffic that a running cluster loses to new ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from meshlab.base.messages.sanitize import join_names

@@ -4,8 +4,6 @@ An operation has three parts: `probe` reads whether its result exists, `perform`
 whose intent is ``remove``. An exported object came from the files of `meshlab export`, rather than from a run.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace

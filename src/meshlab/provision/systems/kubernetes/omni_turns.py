@@ -5,8 +5,6 @@ a locked machine (v1.15.2, ``machineconfig/status.go`` and ``kubernetes_upgrade_
 locks the workers, and each turn lifts one lock. If the run stops, the other workers stay locked and keep serving.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from meshlab.provision.plan.declaration import Declaration

@@ -1,7 +1,5 @@
 """Stop a wait early when a pod that it depends on crash-loops or cannot pull its image, and quote the cause."""
 
-from __future__ import annotations
-
 import re
 import time
 from abc import abstractmethod

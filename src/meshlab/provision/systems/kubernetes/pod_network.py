@@ -1,7 +1,5 @@
 """Verify from the probe pods that the pod network has the spec's MTU and enforces NetworkPolicies."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Verify with short-lived pods that workloads are scheduled, resolve names and reach each other across sites."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import permutations

@@ -3,8 +3,6 @@
 In a step's result, `said` is the message shown to the user.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass, replace
 
 from meshlab.base.messages.sanitize import join_truncated

@@ -3,8 +3,6 @@
 An object kind that could not be listed fails the step instead of appearing empty.
 """
 
-from __future__ import annotations
-
 from meshlab.importers.snapshot import Coverage, Outcome, Record, Snapshot
 from meshlab.importers.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.provision.systems.context import OperationContext

@@ -1,7 +1,5 @@
 """Make text that a pod or kubelet wrote safe for the journal and the terminal."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Plan steps for the Kubernetes API, nodes and storage, and helpers that plan applying a manifest."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.model import State, Workload

@@ -1,7 +1,5 @@
 """Register the Kubernetes operations, plan steps and verification checks."""
 
-from __future__ import annotations
-
 from meshlab.model.firewall.rules import has_peers_behind_flannel
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.interface import System

@@ -1,7 +1,5 @@
 """Find Kubernetes Nodes that are not in the spec."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from meshlab.model import LiveError

@@ -1,7 +1,5 @@
 """The Kubernetes checks that `meshlab verify` runs against a live cluster."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from functools import partial

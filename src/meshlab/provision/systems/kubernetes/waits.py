@@ -3,8 +3,6 @@
 Each class's `timeout_name` names the target's timeout that limits its wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Write a cluster's template, machine classes and patches as files for omnictl."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Remove machines from a running cluster, and remove terminated instances from Omni."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import partial
 

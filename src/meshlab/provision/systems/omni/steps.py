@@ -1,7 +1,5 @@
 """Plan steps for an Omni-managed cluster: join the machines, sync the template and fetch credentials."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from meshlab.live.talos.config_schema.minors import get_nearest_minor

@@ -1,7 +1,5 @@
 """Register the Omni operations and plan steps."""
 
-from __future__ import annotations
-
 from meshlab.provision.systems.interface import System
 from meshlab.provision.systems.omni import (
     ca_rotation,

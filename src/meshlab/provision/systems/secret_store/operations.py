@@ -3,8 +3,6 @@
 Operation names call the secret store ``strongbox``. In a result, `kept` names the entry that the step stored.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from meshlab.provision.plan.destruction import Destroys

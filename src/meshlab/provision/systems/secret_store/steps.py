@@ -1,7 +1,5 @@
 """Plan steps that generate the cluster's secrets at bring-up and archive them after a destroy."""
 
-from __future__ import annotations
-
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.systems.secret_store.operations import AdminTalosconfig, ArchiveSecrets, TalosSecrets

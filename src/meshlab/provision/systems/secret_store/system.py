@@ -1,7 +1,5 @@
 """Register the operations and plan steps of the secret store."""
 
-from __future__ import annotations
-
 from meshlab.provision.systems.interface import System
 from meshlab.provision.systems.secret_store import ca_rotation, operations
 from meshlab.provision.systems.secret_store.steps import add_archive_step, add_secret_store_steps

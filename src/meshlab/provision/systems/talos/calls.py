@@ -1,7 +1,5 @@
 """Read-only Talos API queries that operations share, and translation of Talos errors."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace

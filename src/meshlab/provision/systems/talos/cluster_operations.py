@@ -4,8 +4,6 @@
 Talos reports its etcd service as "Preparing" while that has no data, and waits to be bootstrapped or to join.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial

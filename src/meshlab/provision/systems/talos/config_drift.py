@@ -5,8 +5,6 @@ A setting has two addresses. Its `path` is shown to the user, and has document n
 only the kind and the keys, and is used to look up its `SettingEffect`: what it takes to apply it, such as a reboot.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence

@@ -8,8 +8,6 @@ turns: one gets its new config, and must be healthy before the next does.
 shown to the user.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace

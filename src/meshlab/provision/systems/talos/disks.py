@@ -8,8 +8,6 @@ A disk's `signature` is its format: None until Talos has probed it, and empty if
 name what is on it. Talos labels a user volume's partition ``u-NAME``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

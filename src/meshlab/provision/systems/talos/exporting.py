@@ -4,8 +4,6 @@ A patch is a list of documents, of which the first is the main, v1alpha1 one. Ta
 of its fields, and rejects a config that has a setting in both forms.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Iterator
 from functools import reduce

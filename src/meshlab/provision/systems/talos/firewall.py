@@ -1,7 +1,5 @@
 """The documents of the Talos ingress firewall that a plan adds to a machine's config."""
 
-from __future__ import annotations
-
 from meshlab.live.talos.patch import Document
 from meshlab.model import Machine
 from meshlab.model.firewall.talos import generate_documents

@@ -1,7 +1,5 @@
 """Identify a machine by its certificate's fingerprint before it is sent the keys of the whole cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from meshlab.live.errors import NoRouteError

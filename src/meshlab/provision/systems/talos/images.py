@@ -1,7 +1,5 @@
 """Change the tag of one image in a machine config, leaving the rest of the config unchanged."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Any

@@ -4,8 +4,6 @@
 A schematic is the Image Factory definition of an image, mainly its system extensions. Its ID is part of the image name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any

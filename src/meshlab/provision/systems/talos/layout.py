@@ -6,8 +6,6 @@ a Common Expression Language (CEL) expression that tells Talos which disks a vol
 Source: Talos 1.13.9, ``controllers/block/internal/volumes`` (``disk.go``, ``locate.go``, ``partition.go``).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace

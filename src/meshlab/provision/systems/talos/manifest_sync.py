@@ -4,8 +4,6 @@ meshlab leaves the full sync to the operator, because it also reverts manual edi
 only flannel, and only to give it a feature that the spec needs (`kubernetes.flannel`).
 """
 
-from __future__ import annotations
-
 from meshlab.live.talos.setting_effects import SettingEffect, changes_manifests
 from meshlab.model import Topology
 from meshlab.provision.plan.field_diff import FieldDiff

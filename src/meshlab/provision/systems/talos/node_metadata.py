@@ -4,8 +4,6 @@ Talos updates a worker's Node with the kubelet's credentials, so the NodeRestric
 One forbidden label blocks the whole update (Talos 1.13.9, ``controllers/k8s/node_apply.go``).
 """
 
-from __future__ import annotations
-
 import re
 
 from meshlab.model import Machine, Topology

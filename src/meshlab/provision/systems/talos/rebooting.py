@@ -1,7 +1,5 @@
 """Operations that reboot a machine or upgrade Talos. A changed boot ID confirms each reboot."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace

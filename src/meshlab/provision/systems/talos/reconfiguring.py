@@ -1,7 +1,5 @@
 """Try the network changes of a running machine before they are kept."""
 
-from __future__ import annotations
-
 import time
 
 from meshlab.base.units import humanize_duration

@@ -1,7 +1,5 @@
 """The container images that a cluster's machines pull, and the registry logins that these need."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from contextlib import suppress

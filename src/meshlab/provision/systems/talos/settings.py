@@ -1,7 +1,5 @@
 """Derive the cluster-wide and per-node machine config settings from a topology."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from urllib.parse import urlsplit
 

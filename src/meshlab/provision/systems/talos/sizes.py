@@ -4,8 +4,6 @@ A missing or unusable volume size stops planning. A usable size that was assumed
 fails the preflight checks of a real bring-up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.base import units

@@ -1,7 +1,5 @@
 """Plan steps that configure Talos machines, bootstrap etcd and wait for the mesh, or wipe the machines."""
 
-from __future__ import annotations
-
 from meshlab.live.talos.config_schema.minors import UnknownTalos, explain_version_mismatch, get_minor
 from meshlab.model import Machine, State, Topology
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder

@@ -1,7 +1,5 @@
 """Register the Talos operations, plan steps and verification checks."""
 
-from __future__ import annotations
-
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.interface import System
 from meshlab.provision.systems.talos import (

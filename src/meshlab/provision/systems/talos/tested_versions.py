@@ -1,7 +1,5 @@
 """Refuse to plan for a version of Talos, Kubernetes or Omni that meshlab is not tested with."""
 
-from __future__ import annotations
-
 from meshlab.model import Topology
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.review.tested_versions import UntestedVersion, accepts_untested, find_untested

@@ -1,7 +1,5 @@
 """The Talos, etcd and KubeSpan checks that `meshlab verify` runs against a live cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshlab.provision.systems.context import OperationContext

@@ -1,7 +1,5 @@
 """The component images of a plan, and config changes that would upgrade Kubernetes during a plain apply."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import product
 

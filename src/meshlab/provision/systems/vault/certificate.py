@@ -4,8 +4,6 @@ Sources: openbao and hashicorp/vault, documentation of the ``tcp`` listener: ``t
 ``tls_key_file`` are read again on SIGHUP (OpenBao 2.7.2: after 5 ms, and it stays unsealed).
 """
 
-from __future__ import annotations
-
 import ssl
 from dataclasses import dataclass
 

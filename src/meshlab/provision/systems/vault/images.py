@@ -4,8 +4,6 @@ OpenBao does not support an older version on newer data (https://openbao.org/doc
 storage compatibility with HashiCorp Vault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 

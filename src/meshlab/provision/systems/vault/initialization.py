@@ -1,7 +1,5 @@
 """Initialise Vault once per cluster, without ever losing the keys of data that is in use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace

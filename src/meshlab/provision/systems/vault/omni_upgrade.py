@@ -1,7 +1,5 @@
 """Keep Vault unsealed while Omni reboots its machines during an upgrade."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from meshlab.provision.plan.destruction import Destroys

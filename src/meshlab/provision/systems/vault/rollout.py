@@ -3,8 +3,6 @@
 The StatefulSet's update strategy is OnDelete, because Kubernetes cannot unseal a pod or wait for it to catch up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 

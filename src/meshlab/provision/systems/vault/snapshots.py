@@ -4,8 +4,6 @@ A snapshot is encrypted by Vault, and again with the secret store's key. Its nam
 fingerprint of the key set that unseals it.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Plan steps for Vault, from its namespace to an unsealed and audited Raft cluster."""
 
-from __future__ import annotations
-
 from meshlab.model import RaftGroup, State, Workload
 from meshlab.model.chains import replicas as chain_replicas
 from meshlab.provision.manifests import kms_plugin, policies, storage, vault

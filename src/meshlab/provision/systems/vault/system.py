@@ -1,7 +1,5 @@
 """Register Vault's operations, plan steps and verification checks."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.provision.manifests.vault import list_pod_names

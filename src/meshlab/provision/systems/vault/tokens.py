@@ -1,7 +1,5 @@
 """Ask Vault which tokens it accepts, before a plan needs one and after a restore has replaced them."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from meshlab.live.secret import Secret

@@ -1,7 +1,5 @@
 """Verify after a bring-up that Vault is unsealed, replicated and audited, and that pods can log in to it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

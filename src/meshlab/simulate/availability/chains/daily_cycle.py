@@ -1,7 +1,5 @@
 """Average over the requests of a day whose rate follows a cosine between the peak and `daily-low`."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from itertools import pairwise

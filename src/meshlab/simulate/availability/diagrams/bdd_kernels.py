@@ -11,8 +11,6 @@ so a sweep is a single loop over an array.
 STOPPED and FULL are negative, which distinguishes them from edges.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -5,8 +5,6 @@ It must be monotone, so that a further failure never ends the outage. Each modul
 with the rest) gets a separate BDD. A budget is a limit on BDD nodes.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import Counter

@@ -4,8 +4,6 @@
 The tree is given as a circuit of numbered nodes. A literal is a node number, negative if the node is negated.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from meshlab.simulate.availability.trees.circuit import TRUE, Circuit, CircuitBuilder

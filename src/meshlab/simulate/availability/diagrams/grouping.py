@@ -3,8 +3,6 @@
 A module is a subtree that shares no event with the rest, so it can be solved separately.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from meshlab.simulate.availability.diagrams.modules import find_modules

@@ -1,7 +1,5 @@
 """Find the modules of a fault tree: subtrees that share no event with the rest and can be solved independently."""
 
-from __future__ import annotations
-
 from meshlab.simulate.availability.trees.circuit import Circuit
 
 

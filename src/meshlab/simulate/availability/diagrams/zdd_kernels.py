@@ -4,8 +4,6 @@ ZDD edges are plain node indices. Node 0 is the empty family, and node 1 contain
 other node is (level, sets without the variable, sets with it).
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from meshlab.simulate.availability.diagrams.bdd_kernels import (

@@ -1,7 +1,5 @@
 """Compile a service's formula to decision diagrams, in a variable order that keeps them small."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from contextlib import suppress

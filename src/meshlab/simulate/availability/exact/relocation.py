@@ -4,8 +4,6 @@ The formulas keep every pod and primary at its first location. Where that could 
 evaluated by the rules of `fail`, and the formulas are made to agree.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from meshlab.model import Topology, Workload

@@ -5,8 +5,6 @@ single failure domain (machine, host, zone, site or group), and selected pairs o
 requires only that spare nodes, which had capacity before the failure, are running.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from functools import cached_property

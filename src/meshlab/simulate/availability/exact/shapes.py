@@ -4,8 +4,6 @@ The shape of a Boolean availability formula is that formula with its component n
 Formulas with the same shape need only one binary decision diagram (BDD).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

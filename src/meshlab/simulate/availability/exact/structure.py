@@ -3,8 +3,6 @@
 Reliability theory calls this the structure function. The rules themselves are defined in `model.health.serving`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """Failure tolerance: how many more machines each service can lose in the worst case."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping

@@ -3,8 +3,6 @@
 Basic events are component failures, and gates combine them. The top event is the failure being analysed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import cached_property

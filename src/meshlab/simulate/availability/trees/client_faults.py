@@ -4,8 +4,6 @@
 version. A node's `software-faults` are divided equally between its clients. Different clients fail independently.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from meshlab.base.units import UNITS

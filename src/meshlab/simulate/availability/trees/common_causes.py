@@ -10,8 +10,6 @@ the one that users saw, and includes the recovery. ``data/common-causes.csv`` ha
 except that of the proxy, which is assumed.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from functools import cache

@@ -3,8 +3,6 @@
 They are monotone: there is no negation, so a repair never takes a service down.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

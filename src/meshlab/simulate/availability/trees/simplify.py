@@ -3,8 +3,6 @@
 A literal is a node number, negative if the node is negated.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from meshlab.simulate.availability.trees.circuit import Circuit, CircuitBuilder

@@ -1,7 +1,5 @@
 """What drains and rolling operations did in one replicate (random run). Times are in seconds."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from dataclasses import dataclass, fields

@@ -1,7 +1,5 @@
 """Estimate a failure rate as a Gamma posterior, from a failure count and the time under observation (the exposure)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from meshlab.base.distribution import Estimate

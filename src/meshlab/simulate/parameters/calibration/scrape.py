@@ -4,8 +4,6 @@ Counters and histograms accumulate from the server's start, so the difference of
 between them. A decreasing counter or a changed start time reveals a restart.
 """
 
-from __future__ import annotations
-
 import datetime
 import math
 import re

@@ -1,7 +1,5 @@
 """Read and validate a timeline's JSON file for calibration, reporting each problem with its line."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Which members of a timed Raft group can exchange messages, and whether they form a quorum."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from meshlab.simulate.raft.quorum import VoteResult

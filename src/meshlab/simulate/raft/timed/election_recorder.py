@@ -1,7 +1,5 @@
 """Record a simulated Raft group's election events and leaderships (each leader's time in office)."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 

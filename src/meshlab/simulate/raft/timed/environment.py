@@ -3,8 +3,6 @@
 Most inputs are tracks: values over time, computed by the lower simulation layers.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The simulated process around a Raft member: its disk, clock and timers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

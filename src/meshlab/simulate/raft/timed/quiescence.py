@@ -8,8 +8,6 @@ A host is the simulated process and disk of one member. A leader's responders ar
 reach it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Faults of blockchain networks and nodes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.base.units import humanize_duration

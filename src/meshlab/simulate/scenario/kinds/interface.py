@@ -1,7 +1,5 @@
 """The base class of fault kinds, which parse, validate and apply faults, and its supporting types."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from dataclasses import dataclass, field

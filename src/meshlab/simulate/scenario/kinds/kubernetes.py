@@ -1,7 +1,5 @@
 """Faults of Kubernetes objects and admission on otherwise healthy machines."""
 
-from __future__ import annotations
-
 from meshlab.base.units import humanize_duration
 from meshlab.model.components import Component, Service
 from meshlab.model.topology import Topology

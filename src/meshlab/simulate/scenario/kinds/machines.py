@@ -3,8 +3,6 @@
 `keys` lists a kind's optional keys in a scenario file. Kinds with `stops` cannot overlap on the same target.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshlab.model.components import (

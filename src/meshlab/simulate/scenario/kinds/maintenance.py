@@ -3,8 +3,6 @@
 Their effects depend on the state of the pods, so they inject nothing. `layers.maintenance` carries them out.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from typing import Any

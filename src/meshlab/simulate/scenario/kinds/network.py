@@ -4,8 +4,6 @@ Each kind of fault parses its entry in a scenario file (`read`), validates it ag
 its effects to a simulation (`inject`). `fault.groups` holds the sides of the fault, each a tuple of location names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import combinations
 from typing import Any

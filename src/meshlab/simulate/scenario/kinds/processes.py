@@ -1,7 +1,5 @@
 """Resolve and validate faults that target a single process with the `machine` key."""
 
-from __future__ import annotations
-
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.components import Component, Machine, RaftGroup, Service, Workload
 from meshlab.model.failover import initial_placement

@@ -1,7 +1,5 @@
 """Faults of etcd and Vault on otherwise healthy machines."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import ClassVar
 

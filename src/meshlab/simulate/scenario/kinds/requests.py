@@ -4,8 +4,6 @@ A chain is a blockchain workload. Each kind of fault parses its entry in a scena
 (`check_*`), and adds its effects to a simulation (`inject`). A problem is a (message, hint) pair.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The registry of fault kinds by name, in display order."""
 
-from __future__ import annotations
-
 from meshlab.simulate.scenario.kinds.chains import Halt, Rewind
 from meshlab.simulate.scenario.kinds.interface import FaultKind
 from meshlab.simulate.scenario.kinds.kubernetes import DeleteNode, RefusePods

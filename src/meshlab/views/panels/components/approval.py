@@ -1,7 +1,5 @@
 """What the bring-up panel shows before a plan is approved: its changes, and the phrase to type."""
 
-from __future__ import annotations
-
 from html import escape
 
 from meshlab.model import Topology

@@ -1,7 +1,5 @@
 """The diagram of the run panel: the cluster as it was last read, and what the selected step changes."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """The target, AWS account and mode displayed next to a plan's approval prompt."""
 
-from __future__ import annotations
-
 from html import escape
 
 from meshlab.live.target import Target

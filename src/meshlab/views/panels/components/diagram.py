@@ -1,7 +1,5 @@
 """The interactive topology diagram that all panels share. Python lays it out; `diagram.js` displays it."""
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Callable, Collection, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The emulator faults offered by `BreakPanel`, with their labels."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

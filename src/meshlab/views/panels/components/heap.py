@@ -1,7 +1,5 @@
 """Avoidance of full garbage collections during panel updates."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator
 from contextlib import contextmanager

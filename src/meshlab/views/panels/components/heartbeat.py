@@ -7,8 +7,6 @@ and shows reconnection instructions until the heartbeat resumes.
 The script also labels slider handles for screen readers and makes scrollable regions keyboard-accessible.
 """
 
-from __future__ import annotations
-
 import threading
 import weakref
 from collections.abc import Mapping

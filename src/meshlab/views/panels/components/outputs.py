@@ -1,7 +1,5 @@
 """Slow results that a panel displays as they arrive."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The pace at which a timeline is played. An election of one second and an outage of hours must both be visible."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from itertools import accumulate, pairwise

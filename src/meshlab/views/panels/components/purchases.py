@@ -1,7 +1,5 @@
 """The purchase schedule and the savings that the editor and the what-if panel show."""
 
-from __future__ import annotations
-
 from meshlab.base.reporting.html import keep_dates_whole
 from meshlab.capacity.explore.sizing import size_workers
 from meshlab.capacity.purchasing.savings import find_savings

@@ -1,7 +1,5 @@
 """Format the status line and the log of a provisioning run for the bring-up panel."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from html import escape
 

@@ -5,8 +5,6 @@ therefore has two outputs: the widget, then its picture. A style sheet in the se
 An untrusted notebook loses the style sheet, but it does not render widgets either.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """A selectable list of plan steps that shows their states and scrolls to the running step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Mask files that are already stored. As in `stream`, no byte moves."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Whitespace and line endings are preserved. The mask character has no special meaning in JSON, YAML or URLs.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator

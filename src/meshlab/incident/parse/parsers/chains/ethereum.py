@@ -11,8 +11,6 @@ target), ``behind`` (blocks or slots), ``behind_s``, ``peers``, ``error`` and ``
 ``from_block`` and ``to_block``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any

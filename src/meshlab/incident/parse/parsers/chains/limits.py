@@ -1,7 +1,5 @@
 """Recognize the errors of the operating system and of databases in a blockchain node's messages."""
 
-from __future__ import annotations
-
 from meshlab.incident.parse.parsers.classifier import MessageClassifier
 from meshlab.incident.parse.patterns import lazy_regex
 

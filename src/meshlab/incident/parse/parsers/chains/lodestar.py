@@ -3,8 +3,6 @@
 From Lodestar 1.x: packages/logger/src/utils/format.ts and packages/beacon-node/src/node/notifier.ts.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from meshlab.incident.parse.parsers.classifier import normalize_level

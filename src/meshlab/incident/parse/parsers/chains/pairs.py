@@ -1,7 +1,5 @@
 """Parse the ``key=value`` and ``key: value`` fields of log messages, and the numbers in API responses."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.incident.parse.patterns import lazy_regex

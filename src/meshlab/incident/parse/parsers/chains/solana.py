@@ -5,8 +5,6 @@ rpc/src/rpc_health.rs; metrics/src/datapoint.rs) and, where they differ, of Agav
 Field names match the Ethereum parser: ``slot``, ``head``, ``behind``, ``peers``, ``error`` and ``version``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any

@@ -6,8 +6,6 @@ such as stack traces and the peer list logged every ten seconds, continue the pr
 the Ethereum parser: ``block``, ``behind``, ``peers``, ``error`` and ``version``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any

@@ -3,8 +3,6 @@
 Formats follow coreutils 8 and 9, procps 3 and 4, sysstat 12, smartmontools 7, nvme-cli 1 and 2, and fio 3.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

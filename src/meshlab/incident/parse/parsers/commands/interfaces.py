@@ -4,8 +4,6 @@ Formats follow iproute2 5 and 6, tcpdump 4, nftables 0.9 and 1.0, and iptables 1
 only if its counters show blocked packets.
 """
 
-from __future__ import annotations
-
 import re
 
 from meshlab.incident.parse.parsers.interface import LogRecord

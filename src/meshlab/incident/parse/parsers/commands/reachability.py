@@ -4,8 +4,6 @@ Formats follow iputils 20161105 to 2024, BusyBox, traceroute 2.1, mtr 0.9x, and 
 command form one record, because the result comes last.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Dispatch the output of network, disk and memory commands to the matching parser."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 

@@ -4,8 +4,6 @@ Formats follow procps 3 and 4, BusyBox, bash and dash. Names are those of the ke
 limits that can stop a database or blockchain node get an event kind.
 """
 
-from __future__ import annotations
-
 import re
 
 from meshlab.incident.parse.parsers.interface import LogRecord

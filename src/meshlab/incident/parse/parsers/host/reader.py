@@ -5,8 +5,6 @@ verbose, JSON, export), RFC 3164 and 5424, rsyslog's RSYSLOG_FileFormat, and uti
 iso).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Recognize commands after a shell prompt in a pasted terminal session."""
 
-from __future__ import annotations
-
 import re
 
 from meshlab.incident.parse.parsers.interface import LogRecord

@@ -1,7 +1,5 @@
 """Parse the Kubernetes API server's audit log (audit.k8s.io/v1 and v1beta1)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -3,8 +3,6 @@
 The messages are those of versions 1.13 to 1.25 (pkg/monitor, pkg/logging), in zerolog's console format.
 """
 
-from __future__ import annotations
-
 import re
 
 from meshlab.incident.parse.parsers.interface import LogRecord

@@ -5,8 +5,6 @@ node-problem-detector. Either set of timestamps (core/v1 or events.k8s.io/v1) ma
 only ages.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any

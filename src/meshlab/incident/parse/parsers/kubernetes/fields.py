@@ -1,7 +1,5 @@
 """Field accessors and converters shared by the Kubernetes parsers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

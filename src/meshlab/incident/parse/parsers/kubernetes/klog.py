@@ -4,8 +4,6 @@ Formats follow kubernetes/klog v2 (internal/buffer, internal/serialize), compone
 go.uber.org/zap console encoder as controller-runtime uses it.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The messages of Kubernetes components, and the component that each source file belongs to."""
 
-from __future__ import annotations
-
 from meshlab.incident.parse.parsers.classifier import MessageClassifier
 
 MESSAGE_CLASSIFIER = MessageClassifier("kubernetes.components")

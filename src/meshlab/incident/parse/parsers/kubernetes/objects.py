@@ -3,8 +3,6 @@
 A listing does not say when it was taken, so state records have no timestamp. Transitions in the status do.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Dispatch Kubernetes input to the matching parser, by the start of a line or the keys of an object."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from meshlab.importers.snapshot.files.export import kind_of_resource

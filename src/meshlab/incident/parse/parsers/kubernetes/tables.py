@@ -3,8 +3,6 @@
 Columns follow pkg/printers/internalversion. Ages are relative to the unknown time of the listing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

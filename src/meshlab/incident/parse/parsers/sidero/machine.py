@@ -3,8 +3,6 @@
 States and messages follow Talos 1.0 to 1.14: pkg/system/service_runner.go, runner/* and api/machine/machine.proto.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -5,8 +5,6 @@ whose YAML has lowercase keys and numeric enums). Only the listed fields are rep
 secrets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

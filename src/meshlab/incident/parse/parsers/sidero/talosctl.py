@@ -1,7 +1,5 @@
 """Parse talosctl tables and service details (Talos 1.0 to 1.14, cmd/talosctl/cmd/talos/*.go)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any

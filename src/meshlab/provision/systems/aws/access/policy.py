@@ -4,8 +4,6 @@ Each statement takes those of the plan's actions that match its patterns. One th
 Source for each action's resources and condition keys: AWS, "Service Authorization Reference".
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Source: siderolabs/talos v1.14.0-rc.1, ``pkg/system/services/etcd.go`` of machined.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ v1.13.9, EtcdDefragment and EtcdAlarmDisarm of machined, which Omni lets an oper
 talos_backend.go).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from meshlab.base.units import humanize_bytes

@@ -5,8 +5,6 @@ the spec. It is found by the `kind` and `name` of its document and its `path` th
 it keeps its copy.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -10,8 +10,6 @@ with a `key` in its document. `REPLACED_FIELDS` has the v1alpha1 paths that each
 Sources: Omni b1ea5df2 ``client/pkg/machineconfig``; Talos v1.14.1 ``V1Alpha1ConflictValidate`` of each document.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Express meshlab's own settings as config patches, for Omni and for ``talosctl gen config``."""
 
-from __future__ import annotations
-
 from meshlab.live.talos.config_schema.images import set_images
 from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.live.talos.machine_config import (

@@ -5,8 +5,6 @@ patches, and Talos rejects some that are set in two documents. Both layouts are 
 documents of Talos 1.14.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A step names each patch by a digest, which binds the approval to its content. Th
 the encrypted secret store.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -4,8 +4,6 @@ A patch is a list of Talos config documents that the user supplies for the clust
 `originals` are those documents as they were written, for errors that point to a line.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 

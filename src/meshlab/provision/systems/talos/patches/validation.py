@@ -1,7 +1,5 @@
 """Apply a machine's patches to its generated config when the plan is made, so that errors cite a file and line."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from functools import cache
