@@ -31,7 +31,9 @@ from meshlab.provision.run.stops import StopPoints
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.chains.sync_status import ChainSyncStatus
 from meshlab.provision.systems.interface import VerificationResult
-from meshlab.provision.systems.verify import UNCHECKED_KEY, VERIFY_STEP_ID
+from meshlab.provision.systems.outcome import Result
+from meshlab.provision.systems.results import VerificationReport
+from meshlab.provision.systems.verify import VERIFY_STEP_ID
 from support.summaries import make_summary
 
 pytestmark = pytest.mark.usefixtures("state")
@@ -277,13 +279,16 @@ def read_run_codes(request, read_codes, monkeypatch):
     ],
 )
 def test_finished_run_passes_only_if_its_optional_checks_do(read_run_codes, plan, check, code):
-    results = {VERIFY_STEP_ID: {"holds": True, "skipped": [check.to_dict()]}}
+    results = {VERIFY_STEP_ID: VerificationReport(passed=True, optional=(check.to_dict(),))}
     assert read_run_codes(make_run(plan, Outcome.DONE), results) == (0, code)
 
 
 def test_finished_run_does_not_pass_what_it_left_out(read_run_codes, plan):
     assert read_run_codes(make_run(replace(plan, unchecked=(DEAD_WORKER,)), Outcome.DONE), {}) == (0, 3)
-    assert read_run_codes(make_run(plan, Outcome.DONE), {"aws/vpc": {UNCHECKED_KEY: "denied"}}) == (0, 3)
+    assert read_run_codes(make_run(plan, Outcome.DONE), {"aws/vpc": Result(unchecked_reason="denied")}) == (
+        0,
+        3,
+    )
 
 
 def test_run_passes_at_its_stop_point_but_not_if_someone_paused_it(read_run_codes, plan):

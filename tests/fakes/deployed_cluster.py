@@ -68,7 +68,7 @@ class DeployedCluster:
         for module in (bringup, deployed):
             monkeypatch.setattr(module, "load_deployed", load_deployed)
         monkeypatch.setattr(compare, "_probe_once", lambda step, *_: cluster._probe(step))
-        for name in ("load_config_layout", "add_vault_rollout", "require_room_to_grow"):
+        for name in ("load_config_layout", "add_vault_rollout", "require_space_to_grow"):
             monkeypatch.setattr(bringup, name, lambda *_, **__: None)
         monkeypatch.setattr(resize, "_check_change", lambda *_: [])
         monkeypatch.setattr(planner, "check_plan", lambda *_: None)
@@ -83,19 +83,21 @@ class DeployedCluster:
         if step.intent == "remove":
             return Found()
         if step.operation == "aws.instance-type":
-            return Found({}, self._diff_instance(step, f"aws/{step.declaration.machine}"))
+            return Found(differs=self._diff_instance(step, f"aws/{step.declaration.machine}"))
         if step.operation in ("chains.scale", "chains.erase"):
             return Absent()
         if step.id not in {other.id for other in self.first_plan}:
             return Absent()
         if "manifest" in step.settings:
             manifests = (item.settings["manifest"] for item in (step, self.first_plan[step.id]))
-            return Found({}, tuple(diff_manifest(*manifests)))
+            return Found(differs=tuple(diff_manifest(*manifests)))
         if step.operation == "aws.instance":
-            return Found({}, self._diff_instance(step, step.id))
+            return Found(differs=self._diff_instance(step, step.id))
         if step.operation == "omni.cluster":
             added = set(step.declaration.machines) - set(self.first_plan[step.id].declaration.machines)
-            return Found({}, tuple(FieldDiff(f"MachineSetNodes {name}", None, "present") for name in added))
+            return Found(
+                differs=tuple(FieldDiff(f"MachineSetNodes {name}", None, "present") for name in added)
+            )
         return Found()
 
     def _diff_instance(self, step: Step, earlier_id: str) -> tuple[FieldDiff, ...]:

@@ -92,11 +92,11 @@ class _FakeOperation(Operation):
 
     def probe(self, context: OperationContext) -> Probe:
         resource_id = self.cloud.find(self.step.id)
-        return Found({"id": resource_id}) if resource_id else Absent()
+        return Found(Result(resource_id=resource_id)) if resource_id else Absent()
 
     def undo(self, context: OperationContext) -> Result:
         self.cloud.delete(self.step.id)
-        return {}
+        return Result()
 
 
 def register_operation(name: str) -> Callable[[type[Operation]], type[Operation]]:
@@ -117,7 +117,7 @@ class NamedOperation(_FakeOperation):
     def perform(self, context: OperationContext) -> Result:
         resource_id = self.cloud.create(self.step.id)
         kill_inside(self.step.id)
-        return {"id": resource_id}
+        return Result(resource_id=resource_id)
 
 
 @register_operation("fake.lagging")
@@ -128,12 +128,12 @@ class LaggingOperation(_FakeOperation):
 
     def probe(self, context: OperationContext) -> Probe:
         resource_id = self.cloud.find(self.step.id, LAG_S)
-        return Found({"id": resource_id}) if resource_id else Absent("reads lag")
+        return Found(Result(resource_id=resource_id)) if resource_id else Absent("reads lag")
 
     def perform(self, context: OperationContext) -> Result:
         resource_id = self.cloud.create(self.step.id)
         kill_inside(self.step.id)
-        return {"id": resource_id}
+        return Result(resource_id=resource_id)
 
 
 @register_operation("fake.inside")
@@ -157,7 +157,7 @@ class TokenOperation(_FakeOperation):
     def perform(self, context: OperationContext) -> Result:
         resource_id = self.cloud.create(self.step.id, context.token)
         kill_inside(self.step.id)
-        return {"id": resource_id}
+        return Result(resource_id=resource_id)
 
 
 @register_operation("fake.once")
@@ -167,7 +167,7 @@ class IrreversibleOperation(_FakeOperation):
     def perform(self, context: OperationContext) -> Result:
         resource_id = self.cloud.create(self.step.id)
         kill_inside(self.step.id)
-        return {"id": resource_id}
+        return Result(resource_id=resource_id)
 
     def absence_proves_no_effect(self, context: OperationContext) -> bool:
         return self.cloud.count_creations(self.step.id) == 0
@@ -183,7 +183,7 @@ class UnobservableOperation(_FakeOperation):
     def perform(self, context: OperationContext) -> Result:
         resource_id = self.cloud.create(self.step.id)
         kill_inside(self.step.id)
-        return {"id": resource_id}
+        return Result(resource_id=resource_id)
 
 
 @register_operation("fake.secret")
@@ -196,7 +196,7 @@ class SecretLeakingOperation(_FakeOperation):
         if not marker.exists():
             marker.touch()
             raise ValueError(f"cannot parse {CANARY}")
-        return {"id": self.cloud.create(self.step.id)}
+        return Result(resource_id=self.cloud.create(self.step.id))
 
 
 @register_operation("fake.kept")
@@ -219,7 +219,7 @@ class ConnectedOperation(_FakeOperation):
         with context.connections.talos("10.0.0.1"):
             resource_id = self.cloud.create(self.step.id)
             kill_inside(self.step.id)
-        return {"id": resource_id}
+        return Result(resource_id=resource_id)
 
 
 @register_operation("fake.flaky")
@@ -239,7 +239,7 @@ class FlakyOperation(_FakeOperation):
         tries.write_text(str(count))
         if count < 3:
             raise StepFailed(f"throttled ({count})", "retry")
-        return {"id": self.cloud.create(self.step.id)}
+        return Result(resource_id=self.cloud.create(self.step.id))
 
 
 @register_operation("fake.claims")
@@ -248,7 +248,7 @@ class VerifyingOperation(_FakeOperation):
 
     def perform(self, context: OperationContext) -> Result:
         holds = (self.cloud.path / "holds").exists()
-        return {"holds": holds, "said": "all claims hold" if holds else "a claim does not hold"}
+        return Result(passed=holds, message="all claims hold" if holds else "a claim does not hold")
 
 
 @register_operation("fake.slow")
@@ -260,7 +260,7 @@ class BlockingOperation(_FakeOperation):
         context.wait_until(
             lambda: Found() if gate.exists() else Absent("the gate is shut"), 600.0, "the gate"
         )
-        return {"id": self.cloud.create(self.step.id)}
+        return Result(resource_id=self.cloud.create(self.step.id))
 
 
 def make_kubeconfig(authority: pki.CertificateAndKey) -> Secret[str]:

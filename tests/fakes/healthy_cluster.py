@@ -40,6 +40,7 @@ from meshlab.provision.systems.aws.instances import LaunchTemplate as LaunchTemp
 from meshlab.provision.systems.aws.preflight import AwsPreflight
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Found
+from meshlab.provision.systems.results import AccountResult
 from meshlab.provision.systems.vault.keys import TokenRejected
 from meshlab.provision.systems.vault.scheduled_snapshots import POLICY, ROLE_PATH
 
@@ -327,7 +328,7 @@ def patch_aws(cluster: HealthyCluster, monkeypatch: pytest.MonkeyPatch) -> None:
         return SimpleNamespace(id=step, state="running", private_ip="", public_ip="", zone="")
 
     monkeypatch.setattr(AwsOperation, "find", find)
-    monkeypatch.setattr(AwsPreflight, "check", lambda *_: Found({"image": "ami"}))
+    monkeypatch.setattr(AwsPreflight, "check", lambda *_: Found(AccountResult(image="ami")))
     monkeypatch.setattr(compute, "get_instance", instance)
     monkeypatch.setattr(LaunchTemplateStep, "find_differences", lambda *_: ())
 

@@ -32,7 +32,7 @@ from meshlab.provision.state.shared import archive, encryption
 from meshlab.provision.state.shared.encryption import Envelope
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.interface import Operation
-from meshlab.provision.systems.outcome import Absent, Found
+from meshlab.provision.systems.outcome import Absent, Found, Result
 from support.clock import ManualClock
 
 TOPOLOGY = Topology("hybrid", ())
@@ -216,7 +216,7 @@ class Reboot(Operation):
         for _ in range(2):
             Team.current.send(context, self.step.id)
             assert Team.current.live_key in (None, *context.secret_store.read_all().values())
-        return {}
+        return Result()
 
 
 @register_operation("fake.team-rekey")
@@ -229,7 +229,7 @@ class Rekey(Reboot):
         Team.current.send(context, self.step.id)
         Team.current.live_key = key
         Team.current.on_event("key in use")
-        return {}
+        return Result()
 
 
 @register_operation("fake.team-init")
@@ -251,4 +251,4 @@ class Initialize(Reboot):
         team.send(context, self.step.id)
         team.live_key = context.secret_store.require("init").reveal()
         team.on_event("key in use")
-        return {}
+        return Result()

@@ -33,7 +33,7 @@ def test_reboot_drains_unless_told_not_to(command, flags, cluster, target, tmp_p
     def plan_and_stop(*arguments, **options):
         raise Planned(make_plan(*arguments, **options))
 
-    monkeypatch.setattr(ObservedState, "drain_obstacles", {})
+    monkeypatch.setattr(ObservedState, "drain_blockers", {})
     monkeypatch.setattr(PlanRequest, "plan", plan_and_stop)
     target.save(tmp_path / "target.json")
     with pytest.raises(Planned) as stop:

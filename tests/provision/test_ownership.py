@@ -87,7 +87,7 @@ def test_legacy_journal_owns_only_its_ec2_resources(archive: Path, tmp_path: Pat
         assert len(steps) >= 7
         for step in steps:
             classify = create_operation(step).classify
-            assert classify(SimpleNamespace(id=results[step.id]["id"], tags={}), context).owned
+            assert classify(SimpleNamespace(id=results[step.id].resource_id, tags={}), context).owned
             assert not classify(SimpleNamespace(id="other", tags={}), context).owned
 
 

@@ -37,7 +37,7 @@ class UnreachableOperation(NamedOperation):
     """An operation on a host that never responds."""
 
     def probe(self, context: OperationContext) -> Probe:
-        raise StepFailed("no answer from 10.0.0.1", "retry", silent=True)
+        raise StepFailed("no answer from 10.0.0.1", "retry", unresponsive=True)
 
 
 @register_operation("fake.not-yet")

@@ -310,7 +310,7 @@ def add_bound_cluster_checks(builder: PlanBuilder) -> None:
     checks = [step for step in builder.steps if is_wait_step(step) and step.system in bound_systems]
     builder.steps.clear()
     for step in checks:
-        check = step.with_operation(nodes_ready) if step.operation == NodesReady.name else step
+        check = step.with_operation(nodes_ready) if step.runs(NodesReady) else step
         builder.steps.append(replace(check, needs=()))
     if not builder.steps:
         raise CannotPlan(f"nothing to check without talos= or kubernetes= in bind(), and {NO_STATE_MESSAGE}")

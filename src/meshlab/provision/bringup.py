@@ -53,7 +53,7 @@ from meshlab.provision.systems.backups import add_backup_steps
 from meshlab.provision.systems.chains.deployed import load_deployed, set_exported
 from meshlab.provision.systems.chains.disruptions import EraseVolumes, ScaleReplica
 from meshlab.provision.systems.chains.running import DeployedChains
-from meshlab.provision.systems.chains.volumes import require_room_to_grow
+from meshlab.provision.systems.chains.volumes import require_space_to_grow
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.flannel import add_flannel_step
 from meshlab.provision.systems.kubernetes.unknown_nodes import find_unknown_nodes
@@ -101,7 +101,7 @@ class Drift:
 _EXTRA_NODE_MESSAGE = "not in the spec: `apply --retire` removes it. A control-plane node must be in the spec"
 _EXTRA_OBJECT_MESSAGE = "created by meshlab, but no longer in the spec: delete it with kubectl"
 _DEPARTING_MESSAGE = "no longer in the spec: `meshlab apply` removes it"
-_REMOVAL_STAGES = (ScaleReplica.name, EraseVolumes.name)
+_REMOVAL_STAGES = (ScaleReplica, EraseVolumes)
 """The operations that precede the deletion of a replica's objects. Drift lists the objects instead."""
 _UNOWNED_MESSAGE = "not created or adopted by this meshlab state: `apply --adopt` takes it over"
 _EXTRA_MEMBER_MESSAGE = "not a control-plane node in the spec: `apply --repair-members` removes it from etcd"
@@ -179,7 +179,7 @@ def plan_bringup(
         if is_for_run:
             dropped_workers = require_retired_predecessors(builder, observed)
         if not report_only:
-            require_room_to_grow(builder, observed.context)
+            require_space_to_grow(builder, observed.context)
         builder.initial_talos_version = created_with
         previews_own_cluster = "omni/cluster" in builder.completed_steps and not for_export
         if compare_live or read_layout or previews_own_cluster:
@@ -254,9 +254,9 @@ def _require_control_plane_routes(topology: Topology) -> None:
     """Reject a topology in which a worker cannot reach any control-plane node."""
     for machine in topology.machines:
         if cannot_join_cluster(topology, machine):
-            obstacle = describe_obstacle(topology, machine, topology.control_plane[0])
+            blocker = describe_obstacle(topology, machine, topology.control_plane[0])
             raise CannotPlan(
-                f"{machine.name} has no route to any control-plane node ({obstacle}); run"
+                f"{machine.name} has no route to any control-plane node ({blocker}); run"
                 " `meshlab review` for fixes"
             )
 
@@ -497,7 +497,7 @@ def _describe_drift(plan: Plan, context: OperationContext, extras: list[DriftEnt
         DriftEntry(step.id, step.natural_key, "extra", _DEPARTING_MESSAGE) for step in removals[::-1]
     ]
     for step in (step for step in changed_steps if step not in removals):
-        if step.id not in plan.missing_prerequisites and step.operation not in _REMOVAL_STAGES:
+        if step.id not in plan.missing_prerequisites and not step.runs(*_REMOVAL_STAGES):
             details = (plan.reasons.get(step.id) or "does not exist", last_changes.get(step.id))
             differences.append(make_entry(step, ": ".join(filter(None, details))))
     for name, step_id in unowned_steps.items():

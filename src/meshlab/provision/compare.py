@@ -210,7 +210,7 @@ def _probe_once(step: Step, context: OperationContext) -> ProbeOutcome:
     except TokenRejected as error:
         return MissingPrerequisite(VAULT_TOKEN, str(error))
     except StepFailed as error:
-        if error.silent or error.reaction == "retry":
+        if error.unresponsive or error.reaction == "retry":
             return Unreachable(str(error))
         raise
 

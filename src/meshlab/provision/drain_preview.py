@@ -147,29 +147,29 @@ def format_drain_notices(plan: Plan, topology: Topology) -> list[str]:
 
 def _warn_missing_waits(plan: Plan) -> list[str]:
     """Warn about a reboot without a Kubernetes client, and about a resumed plan of an earlier release."""
-    operations = {step.operation for step in plan}
-    if operations & {RebootMachine.name, UpgradeTalos.name} and WorkloadsRecovered.name not in operations:
+    reboots = any(step.runs(RebootMachine, UpgradeTalos) for step in plan)
+    if reboots and not WorkloadsRecovered.find_in(plan):
         return ["this plan does not wait for workloads: run it step by step, and check them after each node"]
     return []
 
 
 def is_reboot(step: Step) -> bool:
     """Return whether a step reboots a running machine: on request, or to apply a config change."""
-    return step.declaration.reboots
+    return step.declaration.disruption.reboots
 
 
 def iter_batches(plan: Plan, topology: Topology) -> Iterator[Batch]:
     """Yield each group of machines that go down together. A drain that no uncordon follows is a removal."""
     uncordoned_nodes = {
-        step.declaration.machine for step in plan if step.declaration.node_action == "uncordon"
+        step.declaration.machine for step in plan if step.declaration.disruption.node_action == "uncordon"
     }
     machine_names = {machine.name for machine in topology.machines}
     reboots: dict[tuple[str, ...], dict[str, str]] = {}
     for step in map(plan.resolve_effects, plan.changes):
         for machine in (effect.component for effect in step.effects if effect.component in machine_names):
-            if step.declaration.node_action == "drain":
+            if step.declaration.disruption.node_action == "drain":
                 yield Batch((step.id,), (machine,), "drain" if machine in uncordoned_nodes else "remove")
-            elif step.declaration.drains and step.declaration.upgrades == "talos":
+            elif step.declaration.disruption.drains and step.declaration.disruption.upgrades == "talos":
                 yield Batch((step.id,), (machine,), "drain")
             elif is_reboot(step) and machine not in uncordoned_nodes:
                 # Reboots with the same dependencies run together.

@@ -30,9 +30,9 @@ def read_formattable_disks(plan: Plan, context: OperationContext) -> dict[str, t
     for step in plan:
         if step.intent == "remove" or step.declaration.launched_by:
             continue
-        if step.operation == InspectMachine.name and changes_omni:
+        if step.runs(InspectMachine) and changes_omni:
             machines.append((step, InspectMachine.from_step(step).disks))
-        elif step.operation == ApplyConfiguration.name and step in plan.changes:
+        elif step.runs(ApplyConfiguration) and step in plan.changes:
             machines.append((step, ApplyConfiguration.from_step(step).node))
     with ThreadPoolExecutor(_THREADS, "disks") as pool:
         reads = {

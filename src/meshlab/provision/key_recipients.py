@@ -40,5 +40,5 @@ def read_key_recipients(
 
 
 def _can_install(step: Step) -> bool:
-    has_operation = step.operation in (ApplyConfiguration.name, InspectMachine.name)
+    has_operation = step.runs(ApplyConfiguration, InspectMachine)
     return has_operation and step.intent != "remove" and not step.declaration.launched_by

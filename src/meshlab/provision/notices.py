@@ -7,8 +7,12 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.parsing.coercion import dig
 from meshlab.model import Topology
+from meshlab.provision.systems.kubernetes.objects import ApplyManifest
+from meshlab.provision.systems.kubernetes.waits import PodNetworkReady
 from meshlab.provision.systems.talos.cluster_operations import WaitForMesh
+from meshlab.provision.systems.vault.initialization import InitializeVault
 from meshlab.review.tested_versions import list_untested
 
 if TYPE_CHECKING:
@@ -40,7 +44,7 @@ def format_destroy_notices(plan: Plan, skipped_machines: Sequence[str]) -> list[
     """Return notices about the machines that a destroy skips and the unreachable systems that would block it."""
     lines = describe_remaining_resources(plan)
     omni_unreachable = any(step.system == "omni" for step in plan.unreachable_steps)
-    if omni_unreachable and any(step.id.startswith("remove/aws/") for step in plan.changes):
+    if omni_unreachable and any(step.system == "aws" and step.intent == "remove" for step in plan.changes):
         lines.append(
             f"Omni is unreachable, and AWS resources are deleted only after it responds; {AWS_ONLY_HINT}"
         )
@@ -203,9 +207,10 @@ def _describe_config_omissions(plan: Plan, topology: Topology, documents: Sequen
     lines = []
     if unknown_kinds := list_unknown_kinds(documents):
         lines.append(f"meshlab does not know {', '.join(unknown_kinds)}; Talos will check these documents")
-    if not topology.overlay and any(step.operation == WaitForMesh.name for step in plan):
+    if not topology.overlay and any(step.runs(WaitForMesh) for step in plan):
         lines.append("KubeSpan stays on, although the spec has no `overlay`; a patch can disable it")
-    if topology.versions.cni != "flannel" and not any(step.declaration.installs_cni for step in plan):
+    installs_cni = any(wait.from_patches for wait in PodNetworkReady.find_in(plan))
+    if topology.versions.cni != "flannel" and not installs_cni:
         lines.append(
             f"this plan does not install the CNI ({topology.versions.cni}): once the Kubernetes API is up, the run"
             " waits for you to install it"
@@ -269,8 +274,9 @@ def _format_workload_notices(plan: Plan, topology: Topology) -> list[str]:
         claims = [name.rpartition("/")[2] for name in deleted if name.startswith("PersistentVolumeClaim ")]
         effect = "a StorageClass may erase their data; local folders keep it"
         return [f"deletes the claims {join_truncated(claims, 20)}: {effect}"] if claims else []
-    paths = sorted({step.declaration.local_path for step in plan.changes} - {""})
-    uses_shamir = any(step.declaration.seal == "shamir" for step in plan)
+    manifests = [operation.manifest for operation in ApplyManifest.find_in(plan.changes)]
+    paths = sorted(filter(None, {dig(item, "spec", "local", "path") for item in manifests}))
+    uses_shamir = any(operation.seal == "shamir" for operation in InitializeVault.find_in(plan))
     return [
         *(
             f"{workload.name} is previewed with the Shamir seal. On a cluster that meshlab did not create, `apply`"

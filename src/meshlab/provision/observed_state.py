@@ -25,7 +25,7 @@ from meshlab.provision.systems.talos.calls import EtcdMembership, has_nospace_al
 from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport, read_node_health
 from meshlab.provision.systems.vault.operations import fetch_health
 
-VaultPodStatus = Literal["leads", "has data", "empty", "silent"]
+VaultPodStatus = Literal["leads", "has data", "empty", "unreachable"]
 """In order: active, initialized but not active, uninitialized, unreachable."""
 
 
@@ -125,7 +125,7 @@ class ObservedState:
         return "talos" in systems and "kubernetes" not in systems
 
     @cached_property
-    def drain_obstacles(self) -> dict[str, str]:
+    def drain_blockers(self) -> dict[str, str]:
         """Why a drain could not finish now, for each machine to which that applies."""
         names = [machine.name for machine in self.topology.machines]
         if self.only_talos_is_bound:
@@ -168,7 +168,7 @@ class ObservedState:
         statuses: dict[str, VaultPodStatus] = {}
         for pod, report in zip(pods, reports, strict=True):
             if report is None:
-                statuses[pod] = "silent"
+                statuses[pod] = "unreachable"
             elif report.active:
                 statuses[pod] = "leads"
             else:

@@ -98,7 +98,7 @@ def check_plan(plan: Plan, context: OperationContext) -> None:
     """
     if context.is_modelled:  # Its state owns everything, and nothing is locked.
         return
-    unreachable = {step.id for step in plan.unreachable_steps if step.operation != SyncOmniCluster.name}
+    unreachable = {step.id for step in plan.unreachable_steps if not step.runs(SyncOmniCluster)}
     unowned = find_unowned((step for step in plan if step.id not in unreachable), context)
     if unowned.distinct:
         raise NotOwned(unowned.distinct)
@@ -178,7 +178,7 @@ def _list_locks(operation: Operation, context: OperationContext) -> list[str]:
         return [locks.cluster]
     addresses = locks.addresses
     # The locks of an upgrade hold back only Omni, and the upgrade itself lifts them.
-    if operation.step.declaration.upgrades or "omni" not in _get_changed_systems(operation):
+    if operation.step.declaration.disruption.upgrades or "omni" not in _get_changed_systems(operation):
         addresses = {uuid: value for uuid, value in addresses.items() if uuid not in locks.awaiting_upgrade}
     affected = operation.affected_machines(context, addresses) if addresses else ()
     return [locks.machines[uuid] for uuid in sorted(affected)]
@@ -200,7 +200,7 @@ def _check_steps[T](
         except MissingPrerequisiteError, SecretStoreError:
             return []  # No credentials for the system have been issued yet.
         except LiveError as error:
-            if isinstance(error, StepFailed) and not (error.silent or error.reaction == "retry"):
+            if isinstance(error, StepFailed) and not (error.unresponsive or error.reaction == "retry"):
                 raise
             read_errors[step.system] = str(error)
             return []

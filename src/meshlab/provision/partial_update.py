@@ -35,7 +35,7 @@ from meshlab.provision.systems.omni.calls import BYPASS_OMNI_HINT
 from meshlab.provision.systems.omni.credentials import FetchOmniTalosconfig, IssueOmniKubeconfig
 from meshlab.provision.systems.verify import VERIFY_STEP_ID, exclude_from_verification
 
-_CREDENTIAL_OPERATIONS = (FetchOmniTalosconfig.name, IssueOmniKubeconfig.name)
+_CREDENTIAL_OPERATIONS = (FetchOmniTalosconfig, IssueOmniKubeconfig)
 """These follow the sync of the cluster to Omni only because the cluster must exist."""
 _API_REMEDY = (
     "`meshlab status SPEC` shows what responds. Only if most control-plane nodes are lost for good, use"
@@ -114,7 +114,7 @@ def _require_independent(availability: Availability, unchecked: Sequence[Uncheck
     for item in unchecked:
         if blocked := next(_iter_blocked(availability, item.steps), None):
             problem = f"the step {blocked.title!r} needs {item.name}, so nothing was changed"
-            if blocked.operation == ApplyReplica.name and not blocked.declaration.completes_on_return:
+            if blocked.runs(ApplyReplica) and not ApplyReplica.from_step(blocked).machine_is_down:
                 problem += f". {_ROLLOUT_REMEDY}"
             raise CannotPlan(f"{problem}. {item.explanation}")
 
@@ -123,7 +123,7 @@ def _iter_blocked(availability: Availability, left_out: Collection[str]) -> Iter
     """Yield the changes that depend on a step in `left_out`, and then the steps there that cannot be skipped."""
     for step in availability.writes:
         required = [step]
-        if step.operation not in _CREDENTIAL_OPERATIONS:
+        if not step.runs(*_CREDENTIAL_OPERATIONS):
             required += _iter_unmet_needs(availability, step)
         required += _list_confirmations(availability.plan, step)
         if any(other.id in left_out for other in required):
@@ -137,7 +137,7 @@ def _iter_blocked(availability: Availability, left_out: Collection[str]) -> Iter
 
 def _list_confirmations(plan: Plan, step: Step) -> list[Step]:
     """Return the waits that directly follow a change on its machines. A change for a dead machine awaits nothing."""
-    if step.declaration.completes_on_return:
+    if step.runs(ApplyReplica) and ApplyReplica.from_step(step).machine_is_down:
         return []
     waits = [other for other in plan if step.id in other.needs and is_wait_step(other)]
     return [wait for wait in waits if wait.declaration.machine in step.declaration.machines]

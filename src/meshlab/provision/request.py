@@ -190,7 +190,7 @@ class PlanRequest:
             return cls(resync=replica)
         if is_workloads_plan(plan):
             return cls(only="workloads", destroy=plan.purpose == "destroy")
-        if any(step.operation == AdoptResources.name for step in plan):
+        if any(step.runs(AdoptResources) for step in plan):
             return cls(adopt=True)
         if plan.aws_only:
             return cls(destroy=True, aws_only=True)

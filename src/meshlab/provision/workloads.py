@@ -26,7 +26,7 @@ from meshlab.provision.systems.backups import add_backup_steps
 from meshlab.provision.systems.chains.deployed import get_deployed, load_deployed
 from meshlab.provision.systems.chains.host_ports import explain_open_host_ports
 from meshlab.provision.systems.chains.system import SYSTEM as CHAINS
-from meshlab.provision.systems.chains.volumes import require_room_to_grow
+from meshlab.provision.systems.chains.volumes import require_space_to_grow
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.network_policies import explain_unknown_enforcement
 from meshlab.provision.systems.kubernetes.objects import ApplyManifest, format_path
@@ -89,7 +89,7 @@ def plan_workloads(
         if compare_live:
             load_deployed(builder, context)
         if is_own_cluster and not report_only:
-            require_room_to_grow(builder, context)
+            require_space_to_grow(builder, context)
         if not is_own_cluster:
             builder.topology = with_shamir_seal(builder.topology)
         workloads = _select_workloads(builder)

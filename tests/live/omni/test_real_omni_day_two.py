@@ -178,7 +178,7 @@ def test_bringup_leaves_no_drift(site: Site) -> None:
 def test_talos_upgrade(site: Site) -> None:
     newer = site.spec(talos=1)
     run = site.run(plan_upgrade(newer, site.target, "talos"), newer)
-    assert run.results()["omni/talos-upgraded"]["machines"] == len(newer.control_plane)
+    assert run.results()["omni/talos-upgraded"].to_stored()["machines"] == len(newer.control_plane)
     assert site.versions(newer) == ({f"v{site.talos[1]}"}, {f"v{site.kubernetes[0]}"})
     assert plan_upgrade(newer, site.target, "talos").empty
 

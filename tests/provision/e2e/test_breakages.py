@@ -340,7 +340,7 @@ def test_vault_restore_after_deletion(harness: ClusterHarness) -> None:
             return client.policies()
 
     list_policies(lambda client: client.write_policy("kept", 'path "a" { capabilities = ["read"] }'))
-    snapshot_name = harness.run(PlanRequest(save="vault")).results()["vault/save"]["copy"]
+    snapshot_name = harness.run(PlanRequest(save="vault")).results()["vault/save"].to_stored()["copy"]
     assert "kept" not in list_policies(
         lambda client: client.request_secret("DELETE", "sys/policies/acl/kept")
     )
@@ -441,9 +441,9 @@ def test_permanent_loss_of_two_control_plane_nodes(harness: ClusterHarness, sour
     lost = PlanRequest(recover="etcd", lost=("master-2", "master-3"))
     if source == "snapshot":
         (snapshot_name,) = [
-            item["copy"]
+            item.to_stored()["copy"]
             for item in harness.run(PlanRequest(save="etcd")).results().values()
-            if "copy" in item
+            if "copy" in item.to_stored()
         ]
         lost = replace(lost, snapshot=Path(str(snapshot_name)))
     if harness.target.mode == "omni":
@@ -462,4 +462,4 @@ def test_permanent_loss_of_two_control_plane_nodes(harness: ClusterHarness, sour
 
 def test_destroy_leaves_nothing(harness: ClusterHarness) -> None:
     run = harness.run(PlanRequest(destroy=True))
-    assert run.results()["verify/nothing-left"]["holds"] is True
+    assert run.results()["verify/nothing-left"].to_stored()["holds"] is True

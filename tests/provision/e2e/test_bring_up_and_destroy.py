@@ -105,7 +105,7 @@ def test_bring_up_survives_three_runner_kills(
     initialise_and_discard_keys(embedded, topology.name)
     run = start_or_attach(plan, topology, embedded)
     assert run.wait() is Outcome.DONE, run.text
-    checks = run.results()["verify/claims"]["claims"]
+    checks = run.results()["verify/claims"].to_stored()["claims"]
     assert isinstance(checks, list) and len(checks) >= 20
     assert all(check["holds"] for check in checks)
 
@@ -319,7 +319,7 @@ def test_talos_upgrade_survives_runner_kill(topology: Topology, embedded: Target
     assert run.wait() is Outcome.DONE, run.text
     states = [interval.state for interval in run.timeline().get_intervals("master-2")]
     assert State.BOOTING in states and states[-1] is State.UP
-    assert run.results()["vault/voters-after-master-2"]["voters"]
+    assert run.results()["vault/voters-after-master-2"].to_stored()["voters"]
     assert plan_upgrade_with_retries(newer, embedded, "talos").empty
 
 
@@ -408,4 +408,4 @@ def test_etcd_recovery_from_last_survivor(topology: Topology, embedded: Target) 
 def test_destroy_leaves_nothing(topology: Topology, embedded: Target) -> None:
     run = start(destroy(topology, embedded), topology, embedded)
     assert run.wait() is Outcome.DONE, run.text
-    assert run.results()["verify/nothing-left"]["holds"] is True
+    assert run.results()["verify/nothing-left"].to_stored()["holds"] is True

@@ -107,7 +107,7 @@ def test_runner_kills_leave_no_duplicates_or_leftovers(
 
     run = run_with_kills(plan)
 
-    checks = run.results()["verify/claims"]["claims"]
+    checks = run.results()["verify/claims"].to_stored()["claims"]
     assert isinstance(checks, list) and len(checks) >= 20 and all(check["holds"] for check in checks)
     until(lambda: is_up_to_date(topology, target), "an empty plan")
     with open_context(target, topology.name) as context:
@@ -117,4 +117,4 @@ def test_runner_kills_leave_no_duplicates_or_leftovers(
 
     destroy_run = run_with_kills(destroy(topology, target))
 
-    assert destroy_run.results()["verify/nothing-left"]["holds"] is True
+    assert destroy_run.results()["verify/nothing-left"].to_stored()["holds"] is True

@@ -96,7 +96,7 @@ def test_bring_up_survives_runner_kills_and_omni_outage(topology: Topology, omni
                 OMNI_OUTAGE_S, control.call, ("/fault", {"fault": "heal", "component": "omni"})
             ).start()
     assert run.wait() is Outcome.DONE, run.text
-    checks = run.results()["verify/claims"]["claims"]
+    checks = run.results()["verify/claims"].to_stored()["claims"]
     assert isinstance(checks, list) and len(checks) >= 20
     assert all(check["holds"] for check in checks)
 
@@ -176,7 +176,7 @@ def test_destroy_leaves_nothing(topology: Topology, omni_target: Target) -> None
     assert plan.mode == "omni"
     run = start(plan, topology, omni_target)
     assert run.wait() is Outcome.DONE, run.text
-    assert run.results()["verify/nothing-left"]["holds"] is True
+    assert run.results()["verify/nothing-left"].to_stored()["holds"] is True
     with open_context(omni_target, topology.name) as context, context.connections.omni() as omni:
         assert omni.resources(types.CLUSTER) == []
         remaining = {machine.spec.network.hostname for machine in omni.machines()}

@@ -99,7 +99,7 @@ def test_bring_up_resumes_once_access_is_granted(reference_spec: Topology, restr
     run = start_or_attach(plan, reference_spec, restricted)
 
     assert run.wait() is Outcome.DONE, run.text
-    checks = run.results()["verify/claims"]["claims"]
+    checks = run.results()["verify/claims"].to_stored()["claims"]
     assert isinstance(checks, list) and all(
         item["holds"] and "unknown" not in item["measured"] for item in checks
     )

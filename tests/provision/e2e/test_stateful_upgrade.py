@@ -257,7 +257,7 @@ def test_two_replicas_are_never_down(newer: Topology, embedded: Target, database
     (observed,) = (result for result in run.interruptions() if result.application == "db")
     assert (observed.required, observed.fewest_ready) == (1, 2)
     print(*format_observed_interruptions(run.interruptions()), sep="\n")
-    assert run.results()["talos/extensions-w-1"]["schematic"]
+    assert run.results()["talos/extensions-w-1"].to_stored()["schematic"]
 
 
 def test_apply_works_after_the_upgrade(newer: Topology, embedded: Target) -> None:

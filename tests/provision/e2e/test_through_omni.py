@@ -177,9 +177,9 @@ def test_talos_upgrade_seals_one_vault_pod_at_a_time(topology: Topology, omni_ta
         stop.set()
         watch.join()
     assert max(sealed_counts) == 1, "each came back sealed, and was unsealed before the next one went"
-    assert run.results()["vault/voters-after"]["voters"]
+    assert run.results()["vault/voters-after"].to_stored()["voters"]
     timeline = run.timeline()
-    downtime = run.results()["omni/talos-upgraded"]["away"]
+    downtime = run.results()["omni/talos-upgraded"].to_stored()["away"]
     assert isinstance(downtime, dict)
     assert all(
         State.BOOTING in [interval.state for interval in timeline.get_intervals(name)] for name in downtime

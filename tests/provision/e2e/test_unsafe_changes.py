@@ -119,7 +119,7 @@ def check_reboot_by_omni_follows_a_drain(cluster, target):
     assert plan_bringup(changed, target).hash == plan.hash
     run = start_or_attach(plan, changed, target)
     assert run.wait() is Outcome.DONE, run.text
-    assert "boot_id" not in run.results()["omni/worker-config"], "meshlab added a second reboot"
+    assert "boot_id" not in run.results()["omni/worker-config"].to_stored(), "meshlab added a second reboot"
 
 
 def check_data_written_after_planning_stops_the_wipe(cluster, target, state):

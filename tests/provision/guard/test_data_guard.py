@@ -207,7 +207,7 @@ def plan(topology, target, monkeypatch):
     health = {machine.name: NodeHealthReport({"/var": 0.9}, 0.0) for machine in topology.machines}
     members = [etcd.EtcdNodeState(node, True, node.name == "master-1") for node in topology.control_plane]
     monkeypatch.setattr(ObservedState, "node_health", health)
-    monkeypatch.setattr(ObservedState, "drain_obstacles", {})
+    monkeypatch.setattr(ObservedState, "drain_blockers", {})
     monkeypatch.setattr(ObservedState, "etcd", EtcdMembership(addresses[0], addresses, addresses[:2], ()))
     monkeypatch.setattr(etcd, "_query_nodes", lambda *_: members)
     monkeypatch.setattr("meshlab.provision.planner.check_plan", lambda *_: None)

@@ -75,7 +75,7 @@ def check_skipping_billed_instance(cluster: Topology, target: Target, folder: Pa
 
 def check_destroying_unreachable_cluster(cluster: Topology, target: Target, folder: Path) -> None:
     def unreachable(*_):
-        raise StepFailed("no response", "retry", silent=True)
+        raise StepFailed("no response", "retry", unresponsive=True)
 
     def rulings(spec):
         plan = destroy(spec, target, aws_only=True, compare_live=False)

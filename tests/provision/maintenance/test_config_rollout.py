@@ -265,7 +265,7 @@ def test_config_reboots_drain_unless_the_user_opts_out(roll):
 
 @pytest.mark.parametrize(("drain", "drained"), [(None, MASTERS[1:]), (True, MASTERS), (False, [])])
 def test_reboot_drains_the_nodes_that_can_be_drained(drain, drained, cluster, target, monkeypatch):
-    monkeypatch.setattr(ObservedState, "drain_obstacles", {"master-1": "its Node is not Ready"})
+    monkeypatch.setattr(ObservedState, "drain_blockers", {"master-1": "its Node is not Ready"})
     plan = plan_reboot(cluster, target, MASTERS, drain=drain)
     assert (
         list_drained(plan)

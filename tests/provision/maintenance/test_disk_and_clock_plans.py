@@ -40,7 +40,7 @@ def stub_observed_state(
     monkeypatch.setattr(ObservedState, "node_health", {"master-1": health} if health else {})
     monkeypatch.setattr(ObservedState, "unreachable_machines", frozenset())
     monkeypatch.setattr(ObservedState, "etcd", EtcdMembership(CONTROL_PLANE[1], voters, voters, ()))
-    monkeypatch.setattr(ObservedState, "drain_obstacles", {})
+    monkeypatch.setattr(ObservedState, "drain_blockers", {})
     objects = {"PersistentVolume": volumes, "Node": [{"metadata": {"name": "master-1"}}]}
     api = SimpleNamespace(list=lambda _, kind: objects.get(kind, ()), pages=lambda *_: (), ready=lambda: True)
     monkeypatch.setattr(Connections, "kubernetes", api)

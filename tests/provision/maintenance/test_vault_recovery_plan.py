@@ -21,8 +21,8 @@ def stub_pod_states(monkeypatch: pytest.MonkeyPatch, *states: str) -> None:
 @pytest.mark.parametrize(
     ("states", "message"),
     [
-        (("has data", "leads", "silent"), "has quorum .vault-1"),
-        (("has data", "silent", "empty"), "vault-1: unreachable"),
+        (("has data", "leads", "unreachable"), "has quorum .vault-1"),
+        (("has data", "unreachable", "empty"), "vault-1: unreachable"),
         (("has data", "has data", "empty"), "2 of 3 .* unseal"),
         (("empty", "empty", "empty"), "no pod has Vault data"),
     ],

@@ -71,7 +71,7 @@ def test_no_guard_reads_the_settings_of_a_step():
 
 def test_creating_the_cluster_erases_the_install_disk_of_every_machine(bring_up, hardened):
     declaration = bring_up["omni/cluster"].declaration
-    assert set(declaration.install_disks) == {machine.name for machine in hardened.machines}
+    assert set(declaration.config.install_disks) == {machine.name for machine in hardened.machines}
     assert "/dev/sda on worker-1" in declaration.erases
     assert [step.id for step in bring_up if step.declaration.erases] == ["omni/cluster"]
 
@@ -162,7 +162,7 @@ def test_a_stored_outage_without_a_required_count_needs_one_replica():
     manifest = {"kind": "StatefulSet", "metadata": {"name": "tron-0"}}
     settings = {"manifest": manifest, "replica": "tron-0", "machine": "worker-3", "outage": outage}
     declaration = read_declaration("chains.replica", "ensure", settings, ["tron"])
-    assert declaration.outage == ServiceOutage("tron", 1, 1, 60.0, False)
+    assert declaration.replica.outage == ServiceOutage("tron", 1, 1, 60.0, False)
     assert (declaration.restarts, declaration.machine) == (("tron-0",), "worker-3")
 
 

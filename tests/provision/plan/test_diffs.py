@@ -45,10 +45,10 @@ class DriftedOperation(Operation):
     def probe(self, context: OperationContext) -> Probe:
         hidden = Secret(CANARY, name="a password")
         edits = FieldDiff("size", 2, 3), FieldDiff("login", hidden, {"user": "ann", "password": hidden})
-        return Found({}, edits)
+        return Found(differs=edits)
 
     def perform(self, context: OperationContext) -> Result:
-        return {}
+        return Result()
 
 
 @pytest.fixture

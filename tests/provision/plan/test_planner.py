@@ -78,7 +78,7 @@ def test_single_lost_request_is_retried() -> None:
     def request(name: str) -> str:
         attempts[name] += 1
         if name == "dead" or (name == "busy" and attempts[name] == 1):
-            raise StepFailed("no answer", "retry", silent=True)
+            raise StepFailed("no answer", "retry", unresponsive=True)
         return name
 
     assert query_each(request, ["well", "busy", "dead"]) == ["well", "busy", None]

@@ -17,6 +17,7 @@ from meshlab.provision.run.restart_causes import find_restart_causes
 from meshlab.provision.run.user_steps import list_user_steps
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.interface import VerificationResult
+from meshlab.provision.systems.results import VerificationReport
 from meshlab.provision.systems.talos.manifest_sync import format_sync_command
 from meshlab.provision.systems.verify import VERIFY_STEP_ID
 
@@ -83,7 +84,7 @@ def test_a_sync_that_the_plan_and_two_checks_need_is_listed_once(update):
     plan = replace(update, edits={"omni/cluster": (edit,)})
     command = format_sync_command(BASE.topology, "omni")
     checks = [VerificationResult.pending(name, "not yet", command).to_dict() for name in "ab"]
-    results = {VERIFY_STEP_ID: {"skipped": checks}}
+    results = {VERIFY_STEP_ID: VerificationReport(optional=tuple(checks))}
     for steps in (
         list_user_steps(plan, BASE.topology, SpecEdits()),
         list_user_steps(plan, BASE.topology, SpecEdits(), results),

@@ -30,7 +30,7 @@ from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.records import RecordKind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.outcome import Result, StepFailed
 from support.workload_clusters import make_app, make_rack
 
 RACK = make_rack()
@@ -251,7 +251,7 @@ def test_both_guards_are_checked_again_after_a_wait(fake):
         connections=fake,
         target=fake.target,
         journal=None,
-        get_result_value=lambda *_: None,
+        get_result=lambda _: Result(),
         wait_until=wait_until,
     )
     observer = SimpleNamespace(begin=lambda snapshot: None, track=lambda step: nullcontext())

@@ -12,7 +12,7 @@ import pytest
 from fakes.fake_operations import FakeCloud, make_plan, make_step, register_operation
 from meshlab.live.target import Target
 from meshlab.model import LiveError
-from meshlab.provision.plan.declaration import Declaration, ServiceOutage
+from meshlab.provision.plan.declaration import Declaration, ReplicaChange, ServiceOutage
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run import attempt
@@ -47,7 +47,7 @@ class ScriptedOperation(Operation):
     outage: ServiceOutage | None = None
 
     def declare(self) -> Declaration:
-        return Declaration(rollback=self.rollback, outage=self.outage)
+        return Declaration(rollback=self.rollback, replica=ReplicaChange(outage=self.outage))
 
     def probe(self, context: OperationContext) -> Probe:
         probes = SCRIPTS[self.step.id].probes
@@ -61,7 +61,7 @@ class ScriptedOperation(Operation):
         script.tokens.append(context.token)
         if script.call_errors:
             raise script.call_errors.pop(0)
-        return {"id": "made"}
+        return Result(resource_id="made")
 
     undo = perform
 
@@ -126,10 +126,13 @@ def test_spent_token_is_never_reused(harness: ExecutorHarness) -> None:
 
 
 def test_successful_call_with_lost_response_is_adopted(harness: ExecutorHarness) -> None:
-    script = ResponseScript([Absent(), Found({"id": "it"})], [StepFailed("no answer", "unknown")])
+    script = ResponseScript([Absent(), Found(Result(resource_id="it"))], [StepFailed("no answer", "unknown")])
     plan = make_plan(harness.step("a", script))
     assert harness.run(plan) is Outcome.DONE
-    assert (len(script.tokens), harness.journal.read_results(plan.run)) == (1, {"a": {"id": "it"}})
+    assert (len(script.tokens), harness.journal.read_results(plan.run)) == (
+        1,
+        {"a": Result(resource_id="it")},
+    )
 
 
 def test_lost_call_without_effect_is_retried(harness: ExecutorHarness) -> None:
@@ -245,7 +248,7 @@ def test_a_failed_rollout_stops_no_other_replica(
     assert (executor.run(), len(restart.tokens), len(independent.tokens)) == (Outcome.FAILED, restarts, 1)
 
 
-@pytest.mark.parametrize(("probe", "adopted"), [(Found({"id": "it"}), True), (Absent(), False)])
+@pytest.mark.parametrize(("probe", "adopted"), [(Found(Result(resource_id="it")), True), (Absent(), False)])
 def test_dependent_of_failure_is_adopted_but_not_created(
     harness: ExecutorHarness, probe: Probe, adopted: bool
 ) -> None:

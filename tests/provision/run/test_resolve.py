@@ -12,7 +12,7 @@ from meshlab.provision.run.resolve import Resolution, resolve
 from meshlab.provision.systems.aws.calls import AwsWaitOperation
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
+from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from support.clock import ManualClock
 from support.provision.operation_context import make_context
 
@@ -30,7 +30,7 @@ class SlowProbe:
         now = self.clock.now()
         self.start_times.append(now)
         self.clock.sleep(self.duration_s)
-        return Found({"id": "gateway-0"}) if now >= self.visible_at else Absent("reads lag")
+        return Found(Result(resource_id="gateway-0")) if now >= self.visible_at else Absent("reads lag")
 
 
 def resolve_with_slow_probe(

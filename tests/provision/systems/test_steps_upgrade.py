@@ -71,7 +71,7 @@ def test_talos_is_installed_before_reboot(
         await call(create_operation(install).perform, context)
         assert machine.talos_version == "v1.13.7" and machine.boots == 1
         result = await call(create_operation(boot).perform, with_journaled_progress(context, upgrade, boot))
-        assert result["version"] == machine.talos_version == "v1.13.9" and machine.boots == 2
+        assert result.details["version"] == machine.talos_version == "v1.13.9" and machine.boots == 2
         await call(create_operation(name).perform, context)
         assert (await call(read_config_value, site.client(21), INSTALLER_IMAGE_PATH)).endswith(
             "installer:v1.13.9"
@@ -127,7 +127,7 @@ def test_apply_stages_a_change_that_would_reboot_a_worker(
         await worker.power_on()
         await wait_for_probe(configure, context, Found, lambda probe: probe.differs)
         result = await call(create_operation(configure).perform, context)
-        assert result["staged"] and worker.boots == 1
+        assert result.details["staged"] and worker.boots == 1
 
     run_on_control_plane(tmp_path, target, plan["talos/master-2-config"], scenario)
 
@@ -199,7 +199,7 @@ def test_talos_1_12_installs_during_reboot(
             for kind in ("install", "upgrade")
         )
         outcome = await call(create_operation(install).probe, context)
-        assert isinstance(outcome, Found) and "during the reboot" in outcome.result["said"]
+        assert isinstance(outcome, Found) and "during the reboot" in outcome.result.message
         await call(create_operation(boot).perform, with_journaled_progress(context, upgrade, boot))
         assert site.site.machines["master-2"].talos_version == "v1.13.9"
 

@@ -100,8 +100,8 @@ def test_only_real_plans_announce_probe_pods(cluster: Topology, target: Target, 
     assert all(name in real.caution for name in (*real.settings["probe"], probe.IMAGE))
     emulated = replace(plan_bringup(cluster, target, compare_live=False)[verify.VERIFY_STEP_ID], needs=())
     result = run_probe_checks(emulated, make_api_context(target, None))
-    assert result["holds"] and get_probe_statuses(result) == ["not run"] * 3
-    for text in (result["said"], verify.format_verdict({verify.VERIFY_STEP_ID: result})):
+    assert result.passed and get_probe_statuses(result) == ["not run"] * 3
+    for text in (result.message, verify.format_verdict({verify.VERIFY_STEP_ID: result})):
         assert "6" in text and "not run" in text
 
 
@@ -241,7 +241,7 @@ def test_an_unschedulable_probe_fails_and_leaves_no_pod(
     result = run_probe_checks(
         step, make_api_context(replace(target, timeouts=replace(target.timeouts, pods_running=0.2)), api)
     )
-    assert get_probe_statuses(result) == ["failed", "not run", "not run"] and not result["holds"]
+    assert get_probe_statuses(result) == ["failed", "not run", "not run"] and not result.passed
     assert not api.list("v1", "Pod", probe.NAMESPACE)
 
 

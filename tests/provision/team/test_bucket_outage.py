@@ -15,7 +15,7 @@ from meshlab.provision.run.start import PauseOptions, start_if_new
 from meshlab.provision.state.journal import Fenced
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.shared.sync import BucketOutage, BucketUnavailable
-from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.outcome import Result, StepFailed
 
 pytestmark = pytest.mark.long
 
@@ -75,7 +75,7 @@ class Wait(Reboot):
             except LiveError as error:
                 raise StepFailed(f"the pod is unreachable: {error}", "needs-you") from None
             context.stop.wait(1.0)
-        return {}
+        return Result()
 
 
 @register_operation("fake.team-once")

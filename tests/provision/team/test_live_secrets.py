@@ -24,7 +24,7 @@ from meshlab.provision.systems.kubernetes.secrets import (
     decode_key_pair,
 )
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, StepFailed, Unclear
+from meshlab.provision.systems.outcome import Absent, Result, StepFailed, Unclear
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.configuration import require_known_cas
 from meshlab.provision.systems.vault import initialization
@@ -85,7 +85,7 @@ def test_rotation_replaces_only_the_value_that_it_started_from(operations, copie
     operation.perform(current)
     second = read_data(operation, current)
     with pytest.raises(StepFailed):
-        operation.perform(stale.with_changes(results={JWT_ROTATION_STEP: {}}))
+        operation.perform(stale.with_changes(results={JWT_ROTATION_STEP: Result()}))
     operation.perform(stale)
     assert read_data(operation, current) == second != first
     assert stale.secret_store.get(JWT) == current.secret_store.get(JWT)

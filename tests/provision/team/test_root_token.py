@@ -24,6 +24,7 @@ from meshlab.provision.state.approval import approve, format_approval_phrase
 from meshlab.provision.state.connections import Connections
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
+from meshlab.provision.systems.results import SnapshotResult
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import connect_to_active
@@ -162,11 +163,11 @@ def test_procedures_end_in_a_cluster_that_can_be_restored(laptop: Laptop):
     with pytest.raises(keys.TokenRejected, match=r"admin\.token"):
         laptop.perform(steps)
     laptop.log_in()
-    assert laptop.perform(steps[-2:])["holds"]
+    assert laptop.perform(steps[-2:]).passed
 
     # The running Vault is restored too, by meshlab and by its own tool.
     name = laptop.run(snapshot)["copy"]
-    assert laptop.apply(replace(request, snapshot=Path(name)))["holds"]
+    assert laptop.apply(replace(request, snapshot=Path(name))).passed
     assert not any(map(laptop.accepts, (root, colleague, stolen)))
     with laptop.connect() as context:
         assert read_secret(context) == "kept"
@@ -213,11 +214,13 @@ def test_the_runner_restores_a_secret_with_only_an_administrators_token(laptop: 
         laptop.target = use_administrator(context, TOKEN_FILE.absolute(), policy).target
         with connect_to_active(context, PODS, initial.root_token) as client:
             client.revoke_self()
-    name = run_with_runner(PlanRequest(save="vault"), laptop.target)["vault/save"]["copy"]
+    name = (
+        run_with_runner(PlanRequest(save="vault"), laptop.target)["vault/save"].read_as(SnapshotResult).name
+    )
 
     def restore_and_read():
         results = run_with_runner(PlanRequest(recover="vault", snapshot=Path(name)), laptop.target)
-        assert results["vault/known"]["holds"] and not laptop.accepts(initial.root_token.reveal())
+        assert results["vault/known"].passed and not laptop.accepts(initial.root_token.reveal())
         with laptop.connect() as context:
             return read_secret(context)
 

@@ -14,6 +14,7 @@ from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.session import open_context
 
 SUBNET = 79
@@ -39,7 +40,7 @@ def run_with_omni(
 
     def run_in_context(omni: OmniSite) -> None:
         join_results = {
-            f"omni/{machine.name}-joined": {"uuid": machine.hardware.uuid}
+            f"omni/{machine.name}-joined": MachineResult(uuid=machine.hardware.uuid)
             for machine in (omni.master, omni.worker)
         }
         with open_context(omni.configure_target(target), "hybrid") as context:

@@ -69,6 +69,6 @@ def _render_request(step) -> str:
         if step.operation == "talos.config":
             _RENDERED[text] = _GENERATED_VALUE_PATTERN.sub("", render_config(step.settings))
         else:
-            patches = [patch for node in step.declaration.nodes for patch in read_patch_texts(node)]
+            patches = [patch for node in step.declaration.config.nodes for patch in read_patch_texts(node)]
             _RENDERED[text] = "".join([render_omni_template(step.settings), *patches])
     return _RENDERED[text]

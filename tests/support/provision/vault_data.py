@@ -38,7 +38,7 @@ def retry_on_leader[T](action: Callable[[], T]) -> T:
     return results[0]
 
 
-def perform_operation(context: OperationContext, operation: str, **settings: Any) -> dict[str, Any]:
+def perform_operation(context: OperationContext, operation: str, **settings: Any) -> Any:
     step = Step(
         id="a",
         system="vault",

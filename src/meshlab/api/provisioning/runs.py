@@ -29,6 +29,7 @@ from meshlab.provision.state.backups import describe_outdated_backup
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.chains.addresses import describe_addresses
+from meshlab.provision.systems.results import VerificationReport
 from meshlab.provision.systems.workloads import describe_kept_namespaces
 
 if TYPE_CHECKING:
@@ -255,11 +256,9 @@ class Run(Result):
         A check whose status is ``not run`` has not passed.
         """
         plan = self._handle.plan
-        # In the journal, a "claim" is a verification check, and "holds" is whether it passed.
-        verifications = (
-            record.data for record in reversed(self._handle.records()) if "claims" in record.data
-        )
-        result = dict(next(verifications, {}))
+        # A failed verification has no result, so its report is read from the journal's records.
+        reports = (record.data for record in reversed(self._handle.records()) if "claims" in record.data)
+        result = VerificationReport.from_stored(next(reports, {}))
         rows = [
             (check["claim"], check["holds"], check["status"], check["measured"])
             for check in verify.list_checks(result)
@@ -271,7 +270,7 @@ class Run(Result):
                 if is_check(plan[str(step)]) and row["state"] not in ("waiting", "working")
             ]
         frame = build_frame(rows, {"check": str, "passed": bool, "status": str, "measured": str})
-        if result:
+        if result.passed is not None:
             return Checks(verify.summarize_checks(result), frame)
         return Checks(
             f"{frame['passed'].sum()} of {len(frame)} checks passed" if rows else "Not verified yet", frame

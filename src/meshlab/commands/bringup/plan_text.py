@@ -91,6 +91,7 @@ def format_approval_hint(plan: Plan, command: str, has_started: bool, is_refused
     """Return how to run the plan with `command`, or how to continue it."""
     from meshlab.provision.plan.data_loss import format_consent
     from meshlab.provision.state.approval import format_approval_phrase
+    from meshlab.provision.systems.verify import VerifyCluster
 
     phrase = f"{format_approval_phrase(plan)} {format_consent(plan.last_copies)}".strip()
     approved_command = f'{command} --approve "{phrase}"'
@@ -105,7 +106,7 @@ def format_approval_hint(plan: Plan, command: str, has_started: bool, is_refused
         return [f"to continue: {command}"]
     if plan.changes:
         return [f"to run it: {approved_command}"]
-    if any(step.declaration.probe_pods for step in plan if step.intent == "check"):
+    if any(check.probe_placement for check in VerifyCluster.find_in(plan)):
         return [f"to verify with temporary probe pods: {approved_command}"]
     return []
 

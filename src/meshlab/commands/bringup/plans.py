@@ -561,7 +561,7 @@ def _print_outcome(
         "remains",
     )
     document = {key: state[key] for key in keys} | {"timeline": run.timeline().to_dict()}
-    document["checks"] = verify.list_checks(run.results().get(verify.VERIFY_STEP_ID, {}))
+    document["checks"] = verify.list_checks(verify.get_report(run.results()))
     document["unchecked"] = list(map(asdict, run.plan.unchecked))
     if interruptions := run.interruptions():
         document["interruptions"] = list(map(asdict, interruptions))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from meshlab.commands.strict import Problems
 
@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from meshlab.model import Topology
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.run.status import RunStatus
+    from meshlab.provision.systems.outcome import Result
 
 _UNCHECKED_REVISION = "the state's revision"
 
@@ -67,7 +68,7 @@ def find_plan_problems(
     unchecked = [item.name for item in plan.unchecked]
     unchecked.extend(step.id for step in plan.unreachable_steps)
     unchecked.extend(plan.unlooked)
-    unchecked.extend(step.id for step in plan if step.declaration.is_unchecked)
+    unchecked.extend(step.id for step in plan if step.declaration.config.is_unchecked)
     if plan.is_revision_unchecked:
         unchecked.append(_UNCHECKED_REVISION)
     problems = Problems(
@@ -91,7 +92,7 @@ def _list_unmet_waits(plan: Plan) -> list[str]:
     return [f"{step} (waiting)" for step in waits if changes.isdisjoint(plan.ancestors(step))]
 
 
-def find_run_problems(run: RunStatus, results: Mapping[str, Mapping[str, Any]]) -> Problems:
+def find_run_problems(run: RunStatus, results: Mapping[str, Result]) -> Problems:
     """Return the problems of a run that ended without an error. `results` has each step's result."""
     from meshlab.provision.systems import verify
 
@@ -100,13 +101,13 @@ def find_run_problems(run: RunStatus, results: Mapping[str, Mapping[str, Any]]) 
     is_at_stop_point = run.pause_reason in ("stop-point", "irreversible")
     if run.state != "done" and not is_at_stop_point:
         problems.failed.append(_name_run(run))
-    for check in verify.list_checks(results.get(verify.VERIFY_STEP_ID, {})):
+    for check in verify.list_checks(verify.get_report(results)):
         if check["status"] == "failed":  # A required check would have failed the run.
             problems.unhealthy.append(check["claim"])
         elif check["status"] == "not run":
             problems.unchecked.append(check["claim"])
     problems.unchecked.extend(item.name for item in run.plan.unchecked)
-    problems.unchecked.extend(step for step, result in results.items() if verify.UNCHECKED_KEY in result)
+    problems.unchecked.extend(step for step, result in results.items() if result.unchecked_reason)
     return problems
 
 

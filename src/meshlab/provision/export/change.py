@@ -74,7 +74,7 @@ def _explain_unexported_operations(change: PredictedChange, mode: Mode) -> Itera
             "an export cannot migrate Vault's `seal`, so each restarted pod would stay sealed: restore it. To migrate,"
             f" stop the controller, adopt the cluster and run `meshlab apply {MIGRATE_SEAL}`"
         )
-    upgraded = {step.declaration.upgrades for plan in change.plans for step in plan.changes}
+    upgraded = {step.declaration.disruption.upgrades for plan in change.plans for step in plan.changes}
     if mode == "omni" and {"talos", "kubernetes"} <= upgraded:
         yield "Omni refuses new versions of Talos and Kubernetes in one sync: export and sync one, and then the other"
 

@@ -121,8 +121,7 @@ def collect_permissions(plan: Plan, topology: Topology) -> set[Permission]:
 
 def _list_possible_drains(plan: Plan, topology: Topology) -> list[Step]:
     """Return the steps that would surround the reboots of a config rollout."""
-    configuring_operations = (ApplyConfiguration.name, SyncOmniCluster.name)
-    if not any(step.operation in configuring_operations and step.intent == "ensure" for step in plan):
+    if not any(step.runs(ApplyConfiguration, SyncOmniCluster) and step.intent == "ensure" for step in plan):
         return []
     builder = PlanBuilder(topology, Target(plan.target, Path()))
     for machine in topology.machines:

@@ -69,7 +69,7 @@ class _Wipe:
     @property
     def is_lost(self) -> bool:
         """Whether the user has declared the machine lost. No wipe then precedes the deletion of its Node."""
-        return self.step.declaration.node_action == "delete"
+        return self.step.declaration.disruption.node_action == "delete"
 
 
 def with_data_losses(plan: Plan, topology: Topology, context: OperationContext) -> Plan:

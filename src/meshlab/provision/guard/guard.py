@@ -81,7 +81,7 @@ class Guard:
         try:
             return PlanEvaluator(plan, self._compute_impact, self.membership, self._read_outages).verdicts()
         except StepFailed as error:
-            if not (plan.aws_only and error.silent):
+            if not (plan.aws_only and error.unresponsive):
                 raise
             # Unlike an error, a refusal can be overridden, so the charges can always be stopped.
             return tuple(

@@ -62,7 +62,7 @@ class MembershipObserver:
             )
         except NoRouteError as error:
             raise StepFailed(
-                f"the quorum guard cannot tell which machines are up: {error}", "retry", silent=True
+                f"the quorum guard cannot tell which machines are up: {error}", "retry", unresponsive=True
             ) from None
 
     def read_members(self, group: RaftGroup) -> RaftMembers:
@@ -166,8 +166,8 @@ class MembershipObserver:
         idle_voters = frozenset(group.voters) - self.read_down_machines() - serving_machines
         # A pod that does not respond is unread only if it is Ready. Otherwise it is known not to serve.
         ready_pods = {pod.name for pod in pod_records if pod.condition("Ready").get("status") == "True"}
-        silent_pods = {pod for pod, serves in zip(reachable_pods, responses, strict=True) if serves is None}
-        unread = self.read_down_machines() | {machine_by_pod[pod] for pod in silent_pods & ready_pods}
+        unread_pods = {pod for pod, serves in zip(reachable_pods, responses, strict=True) if serves is None}
+        unread = self.read_down_machines() | {machine_by_pod[pod] for pod in unread_pods & ready_pods}
         if autopilot is None or not autopilot.voters:
             return RaftMembers(spec_members.voters, idle_voters, unread=unread & spec_members.voters)
         voters = frozenset(machine_by_pod.get(pod, pod) for pod in autopilot.voters)

@@ -98,9 +98,9 @@ def find_uncreated_components(plan: Plan) -> frozenset[str]:
         return frozenset()
     creating_actions = (Action.CREATE, Action.WAIT)
     creations = [step for step in plan if plan.actions.get(step.id, Action.CREATE) in creating_actions]
-    if not any(step.operation == SyncOmniCluster.name for step in creations):
+    if not any(step.runs(SyncOmniCluster) for step in creations):
         # The wait for Omni's cluster has an effect on every machine, although only one of them may be unready.
-        creations = [step for step in creations if step.operation != OmniClusterReady.name]
+        creations = [step for step in creations if not step.runs(OmniClusterReady)]
     # A drain also "creates" its result, but has no lasting effect on the machine.
     return frozenset(effect.component for step in creations for effect in step.effects if effect.after)
 

@@ -38,7 +38,7 @@ def plan_clock_sync(topology: Topology, target: Target, *, drain: bool | None = 
 
 
 def is_clock_sync_plan(plan: Plan) -> bool:
-    return any(step.operation == WaitForClockSync.name for step in plan)
+    return any(step.runs(WaitForClockSync) for step in plan)
 
 
 def _add_steps(builder: PlanBuilder, observed: ObservedState, drain: bool | None) -> None:

@@ -102,7 +102,7 @@ def _has_rollout(plan: Plan) -> bool:
     for step in plan:
         if _is_turn(step):
             return True
-        if step.operation in (ApplyConfiguration.name, SyncOmniCluster.name):
+        if step.runs(ApplyConfiguration, SyncOmniCluster):
             operation = step.read_operation()
             if isinstance(operation, ApplyConfiguration | SyncOmniCluster) and operation.unchecked:
                 return True
@@ -111,20 +111,20 @@ def _has_rollout(plan: Plan) -> bool:
 
 def _is_turn(step: Step) -> bool:
     """Return whether a step changes one running machine as part of a rollout."""
-    if step.operation == ApplyConfiguration.name:
+    if step.runs(ApplyConfiguration):
         operation = step.read_operation()
         return isinstance(operation, ApplyConfiguration) and operation.may_reboot is not None
-    return step.operation in (ReconfigureMachine.name, InstanceType.name)
+    return step.runs(ReconfigureMachine, InstanceType)
 
 
 def _find_direct_rollout(plan: Plan, healthy: bool) -> Rollout | None:
-    steps = [step for step in plan if step.operation == ApplyConfiguration.name]
+    steps = [step for step in plan if step.runs(ApplyConfiguration)]
     edits = {step.declaration.machine: plan.edits[step.id] for step in steps if step.id in plan.edits}
     installations = frozenset(step.id for step in steps if plan.actions.get(step.id) is Action.CREATE)
     unreachable = {step.id for step in plan.unreachable_steps}
     unchecked = set()
     for step in steps:
-        has_patches = any(node.patches for node in step.declaration.nodes)
+        has_patches = any(node.patches for node in step.declaration.config.nodes)
         may_differ = step.id in unreachable and (edits or has_patches)
         if may_differ or (step.id in installations and edits):
             unchecked.add(step.id)
@@ -277,8 +277,8 @@ def _add_turns(builder: PlanBuilder, observed: ObservedState, rollout: Rollout, 
         may_reboot = machine.name in reboots
         caution = explain_skipped_drain(observed, machine, drain) if may_reboot else ""
         drained = may_reboot and not caution  # A caution here explains why the drain is skipped.
-        may_harm_pods = machine.name in interrupted or has_chain_replica(builder, machine)
-        awaits_workloads = drained or (rollout.healthy and may_harm_pods)
+        may_disrupt_pods = machine.name in interrupted or has_chain_replica(builder, machine)
+        awaits_workloads = drained or (rollout.healthy and may_disrupt_pods)
         if awaits_workloads or may_reboot:  # The application guard checks only steps that follow a baseline.
             previous = (add_workload_baseline(builder, [machine], *previous, repair=not awaits_workloads),)
         if drained:
@@ -393,17 +393,17 @@ def mark_recovery_steps(plan: Plan) -> Plan:
         return plan
     plan = _without_edits_of_turns(plan)
     recovery: set[str] = set()
-    for wait in (step.id for step in plan if step.operation == WorkloadsRecovered.name):
+    for wait in (step.id for step in plan if step.runs(WorkloadsRecovered)):
         # Only this turn counts. Between two turns there can be changes to workloads, which repair nothing.
         earlier = plan.ancestors(wait)
         if change := next((step_id for step_id in reversed(changed) if step_id in earlier), None):
             recovery |= plan.descendants(change) & earlier
-    recovery |= {step.id for step in plan if step.operation == DrainNode.name}
+    recovery |= {step.id for step in plan if step.runs(DrainNode)}
     repairs = [
         step.id
         for step in plan
         if step.id in recovery
-        and step.operation != ApplyConfiguration.name
+        and not step.runs(ApplyConfiguration)
         and plan.actions.get(step.id) in _SATISFIED
         and not is_wait_step(step)
     ]
@@ -422,11 +422,9 @@ def _without_edits_of_turns(plan: Plan) -> Plan:
     if _OMNI_STEP not in plan.edits:
         return plan
     edits = dict(plan.edits)
-    in_turns = [
-        edit for step in plan if step.operation == ReconfigureMachine.name for edit in edits.get(step.id, ())
-    ]
+    in_turns = [edit for step in plan if step.runs(ReconfigureMachine) for edit in edits.get(step.id, ())]
     remaining = tuple(edit for edit in edits.pop(_OMNI_STEP) if edit not in in_turns)
-    reasons = {**plan.reasons, _OMNI_STEP: Found({}, remaining).reason}
+    reasons = {**plan.reasons, _OMNI_STEP: Found(differs=remaining).reason}
     if remaining:
         return replace(plan, edits={**edits, _OMNI_STEP: remaining}, reasons=reasons)
     return replace(plan, edits=edits, reasons=reasons, actions={**plan.actions, _OMNI_STEP: Action.UNCHANGED})

@@ -53,7 +53,7 @@ def plan_defragmentation(topology: Topology, target: Target) -> Plan:
 
 
 def is_defragmentation_plan(plan: Plan) -> bool:
-    return any(step.operation in (DefragmentEtcd.name, DisarmEtcdAlarm.name) for step in plan)
+    return any(step.runs(DefragmentEtcd, DisarmEtcdAlarm) for step in plan)
 
 
 def _read_usages(

@@ -54,7 +54,7 @@ def plan_ephemeral_wipe(topology: Topology, target: Target, name: str, *, drain:
 
 def get_wiped_machine(plan: Plan) -> str:
     """Return the machine whose EPHEMERAL volume a plan wipes; empty for other plans."""
-    return next((step.effects[0].component for step in plan if step.operation == WipeEphemeral.name), "")
+    return next((step.effects[0].component for step in plan if step.runs(WipeEphemeral)), "")
 
 
 def _explain_omni_wipe(topology: Topology, name: str) -> str:

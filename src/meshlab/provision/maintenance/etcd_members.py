@@ -55,9 +55,7 @@ def plan_member_repair(topology: Topology, target: Target, *, drain: bool | None
 
 
 def is_member_repair_plan(plan: Plan) -> bool:
-    return any(
-        step.operation == RejoinEtcd.name or step.id.startswith(_REMOVE_MEMBER_STEP_PREFIX) for step in plan
-    )
+    return any(step.runs(RejoinEtcd) or step.id.startswith(_REMOVE_MEMBER_STEP_PREFIX) for step in plan)
 
 
 def _add_steps(builder: PlanBuilder, observed: ObservedState, drain: bool | None) -> None:

@@ -84,7 +84,7 @@ def plan_reboot(
 
     def matches_request(plan: Plan) -> bool:
         """Compare only the reboots, because plans of earlier releases have fewer waits."""
-        reboots = [step for step in plan if step.operation == RebootMachine.name]
+        reboots = [step for step in plan if step.runs(RebootMachine)]
         expected = PlanBuilder(topology, target)
         for machine in selected_machines:
             add_reboot_step(expected, machine, ())
@@ -94,7 +94,7 @@ def plan_reboot(
             planned_work == [step.work for step in expected.steps]
             and is_parallel == is_only_machine
             and drain in (None, drains_nodes(plan))
-            and not any(step.operation == WaitForClockSync.name for step in plan)
+            and not any(step.runs(WaitForClockSync) for step in plan)
         )
 
     return build_plan(
@@ -114,9 +114,7 @@ def _add_talos_only_reboot(builder: PlanBuilder, machine: Machine, caution: str)
 
 def get_rebooted_machines(plan: Plan) -> list[str]:
     """Return the machines that a plan reboots, in the requested order."""
-    return [
-        effect.component for step in plan if step.operation == RebootMachine.name for effect in step.effects
-    ]
+    return [effect.component for step in plan if step.runs(RebootMachine) for effect in step.effects]
 
 
 def add_reboot_step(

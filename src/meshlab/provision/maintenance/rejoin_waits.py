@@ -77,7 +77,7 @@ def explain_skipped_drain(observed: ObservedState, machine: Machine, drain: bool
     """
     if drain:
         return ""
-    reason = "--no-drain" if drain is False else observed.drain_obstacles.get(machine.name, "")
+    reason = "--no-drain" if drain is False else observed.drain_blockers.get(machine.name, "")
     if not reason:
         return ""
     return f"the pods of {machine.name} are not drained ({reason}), so disruption budgets do not apply"
@@ -85,7 +85,7 @@ def explain_skipped_drain(observed: ObservedState, machine: Machine, drain: bool
 
 def drains_nodes(plan: Plan) -> bool:
     """Return whether a plan drains any node."""
-    return any(step.operation == DrainNode.name for step in plan)
+    return any(step.runs(DrainNode) for step in plan)
 
 
 def get_drain_option(plan: Plan) -> bool | None:
@@ -183,7 +183,7 @@ def add_replica_waits(
     builder: PlanBuilder, machines: Sequence[Machine], *prerequisites: str, suffix: str = ""
 ) -> list[str]:
     """Add a wait for each chain replica on these machines, unless the last baseline shows that it was not Ready."""
-    baselines = [step.id for step in builder.steps if step.operation == RecordWorkloads.name]
+    baselines = [step.id for step in builder.steps if step.runs(RecordWorkloads)]
     baseline_step = baselines[-1] if baselines else ""
     return [
         builder.add(

@@ -34,10 +34,10 @@ from meshlab.provision.systems.kubernetes.restarts import ComponentsRestarted
 RESIZE_DURATION = StepDuration(150.0, 0.4, 5.0)
 _VAULT_STEP_ID = "vault/voters"
 _RECOVERY_OPERATIONS = (
-    MachineReady.name,
-    ComponentsRestarted.name,
-    WorkloadsRecovered.name,
-    UncordonNode.name,
+    MachineReady,
+    ComponentsRestarted,
+    WorkloadsRecovered,
+    UncordonNode,
 )
 
 
@@ -54,7 +54,7 @@ def find_resize(plan: Plan) -> Resize | None:
     current_types = {}
     for step in plan:
         current = {edit.path: edit.current for edit in plan.edits.get(step.id, ())}
-        if step.operation == Ec2Instance.name and TYPE_FIELD in current and "state" not in current:
+        if step.runs(Ec2Instance) and TYPE_FIELD in current and "state" not in current:
             current_types[step.declaration.machine] = current[TYPE_FIELD]
     repairs_vault = plan.actions.get(_VAULT_STEP_ID, Action.UNCHANGED) is not Action.UNCHANGED
     return Resize(current_types, repairs_vault) if current_types else None
@@ -81,7 +81,7 @@ def add_resize_turns(
     previous = ["aws/running", "kubernetes/api-servers"]
     if resize.repairs_vault:
         previous.append(_VAULT_STEP_ID)
-    previous += [step.id for step in builder.steps if step.operation in _RECOVERY_OPERATIONS]
+    previous += [step.id for step in builder.steps if step.runs(*_RECOVERY_OPERATIONS)]
     workload_steps = _find_later_steps(builder, previous)
     for machine in machines:
         turn = replace(builder, steps=[])  # A separate builder, because its step ids may be taken.

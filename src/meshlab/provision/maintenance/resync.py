@@ -31,7 +31,7 @@ from meshlab.provision.planner import build_plan
 from meshlab.provision.state.records import COMPLETION_KINDS
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.chains import archives, replica_steps
-from meshlab.provision.systems.chains.client_data import ClientData, find_obstacle
+from meshlab.provision.systems.chains.client_data import ClientData, find_blocker
 from meshlab.provision.systems.chains.deployed import get_deployed, list_planned_replicas, require_deployed
 from meshlab.provision.systems.chains.disruptions import ApplyReplica, EraseVolumes, Safeguards, ScaleReplica
 from meshlab.provision.systems.chains.existing_data import (
@@ -135,9 +135,9 @@ def _format_subject(workload: Workload, machine: str, client: ChainClient | None
 
 
 def _select_part(replica: DeployedReplica, desired: ChainReplica, client: ChainClient) -> ClientData:
-    if obstacle := find_obstacle(replica, desired, client):
+    if blocker := find_blocker(replica, desired, client):
         raise CannotPlan(
-            f"{replica.name} cannot resync only {client.program}: {obstacle}. To erase the data of both clients, use"
+            f"{replica.name} cannot resync only {client.program}: {blocker}. To erase the data of both clients, use"
             f" `--resync {_format_subject(desired.workload, desired.machine, None)}`"
         )
     return ClientData.build(replica, is_consensus=client.is_consensus)

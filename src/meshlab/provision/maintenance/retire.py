@@ -132,7 +132,7 @@ def _check_reachability(
 
 def get_retired_machines(plan: Plan) -> tuple[str, ...]:
     """Return the machines that a plan retires, in order."""
-    return tuple(step.declaration.machine for step in plan if step.operation == NodeObject.name)
+    return tuple(step.declaration.machine for step in plan if step.runs(NodeObject))
 
 
 def get_lost_machines(plan: Plan) -> tuple[str, ...]:

@@ -163,7 +163,7 @@ def plan_upgrade(
 def _uses_images(plan: Plan, images: Mapping[str, str]) -> bool:
     """Return whether a plan has these explicit images for the machines that it upgrades."""
     for step in plan:
-        if step.operation == UpgradeTalos.name:
+        if step.runs(UpgradeTalos):
             image = images.get(step.declaration.machine)
             if image is not None and UpgradeTalos.from_step(step).image != image:
                 return False
@@ -173,7 +173,7 @@ def _uses_images(plan: Plan, images: Mapping[str, str]) -> bool:
 def get_upgrade_target(plan: Plan) -> tuple[Software, str] | None:
     """Return the software and version that a plan upgrades to; None for other plans."""
     for step in plan:
-        software = step.declaration.upgrades
+        software = step.declaration.disruption.upgrades
         if software in SOFTWARE:
             operation = step.read_operation()
             assert isinstance(operation, UpgradeTalos | UpgradeComponent | SetOmniVersion)

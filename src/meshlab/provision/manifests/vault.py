@@ -258,7 +258,7 @@ def build_stateful_set(
     cores: float,
     memory: int,
     grace_s: int = GRACE_S,
-    keeper: VaultMaintenance = VaultMaintenance(),
+    maintenance: VaultMaintenance = VaultMaintenance(),
     config: Manifest | None = None,
     storage_class: str = "",
     nodes: Sequence[str] = (),
@@ -269,7 +269,7 @@ def build_stateful_set(
 
     Parameters
     ----------
-    keeper
+    maintenance
         The optional audit and snapshot volumes, and the script that maintains them.
     storage, memory
         In MiB, per pod.
@@ -287,8 +287,8 @@ def build_stateful_set(
     container = {
         "name": "vault",
         "image": image,
-        "command": keeper.wrap_command([command, "server", "-config=/vault/config/vault.hcl"]),
-        **({"workingDir": "/vault"} if keeper.volumes else {}),
+        "command": maintenance.wrap_command([command, "server", "-config=/vault/config/vault.hcl"]),
+        **({"workingDir": "/vault"} if maintenance.volumes else {}),
         "ports": ports,
         "env": _build_environment(),
         "resources": {
@@ -300,7 +300,7 @@ def build_stateful_set(
             {"name": "config", "mountPath": "/vault/config"},
             {"name": "tls", "mountPath": "/vault/tls"},
             {"name": "tmp", "mountPath": "/tmp"},
-            *({"name": name, "mountPath": f"/vault/{name}"} for name in keeper.volumes),
+            *({"name": name, "mountPath": f"/vault/{name}"} for name in maintenance.volumes),
         ],
         "readinessProbe": _build_health_probe(
             "standbyok=true&perfstandbyok=true", periodSeconds=2, failureThreshold=2
@@ -363,7 +363,7 @@ def build_stateful_set(
             "template": {"metadata": _build_pod_metadata(config), "spec": pod},
             "volumeClaimTemplates": [
                 _build_claim_template(name, size, storage_class)
-                for name, size in {"data": storage, **keeper.volumes}.items()
+                for name, size in {"data": storage, **maintenance.volumes}.items()
             ],
         },
     }

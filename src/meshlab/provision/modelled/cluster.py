@@ -83,7 +83,9 @@ class ModelledCluster:
     def with_spec(self, topology: Topology, steps: Iterable[Step]) -> ModelledCluster:
         """Return the cluster with the machines and resources of a spec's bring-up. Other machines stay members."""
         steps_by_id = {step.id: step for step in steps}
-        nodes = {node.hostname: node for step in steps_by_id.values() for node in step.declaration.nodes}
+        nodes = {
+            node.hostname: node for step in steps_by_id.values() for node in step.declaration.config.nodes
+        }
         versions = topology.versions
         machines = dict(self.machines)
         for machine in topology.machines:
@@ -111,7 +113,7 @@ class ModelledCluster:
         objects = dict(self.objects)
         machines = dict(self.machines)
         for step in steps:
-            if step.declaration.node_action == "delete":
+            if step.declaration.disruption.node_action == "delete":
                 del machines[step.declaration.machine]
             manifest = find_manifest(step)
             if manifest and step.intent == "remove":

@@ -17,6 +17,7 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.clusters import SyncOmniCluster
 from meshlab.provision.systems.omni.ownership import add_owner_annotation
 from meshlab.provision.systems.omni.rendering import get_machine_set_name
+from meshlab.provision.systems.results import MachineResult
 
 
 class EmptyOmni:
@@ -82,7 +83,7 @@ class ModelledOmni(EmptyOmni):
         steps = self._cluster.steps
         sync: SyncOmniCluster = steps["omni/cluster"].read_operation()
         ids = {name: steps[join_step].declaration.address for name, join_step in sync.joined_by.items()}
-        results = {sync.joined_by[name]: {"uuid": address} for name, address in ids.items()}
+        results = {sync.joined_by[name]: MachineResult(uuid=address) for name, address in ids.items()}
         empty = cast(OmniClient, EmptyOmni(self._cluster, self._versions))
         resources = list(self._iter_class_members(sync, ids))
         for change in sync.diff_template(self._context.with_changes(results=results), empty):

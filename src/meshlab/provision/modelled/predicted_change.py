@@ -131,7 +131,7 @@ class PredictedChange:
         lasting = []
         seconds: dict[str, float] = {}
         for step in (step for plan in self.plans for step in plan.changes):
-            outage = step.declaration.outage
+            outage = step.declaration.replica.outage
             if outage and outage.lasting:
                 lasting.append(f"{outage.workload} from then on")
             elif outage and outage.seconds:

@@ -37,8 +37,10 @@ from meshlab.provision.systems.omni.joining import MachineJoined
 from meshlab.provision.systems.omni.reconfiguring import ReconfigureMachine
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found, Probe
+from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.session import ModelTarget
 from meshlab.provision.systems.talos.configuration import ApplyConfiguration
+from meshlab.provision.systems.vault.initialization import InitializeVault
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 
 if TYPE_CHECKING:
@@ -62,7 +64,7 @@ def _probe(cluster: ModelledCluster, spec: Topology, step: Step, context: Operat
     if isinstance(operation, ApplyManifest | ReconfigureMachine):
         return operation.probe(context)
     if isinstance(operation, MachineJoined):  # New servers are assumed to have booted.
-        return Found({"uuid": step.declaration.address})
+        return Found(MachineResult(uuid=step.declaration.address))
 
     applied = cluster.completed_steps.get(step.id.removeprefix("remove/"))
     if isinstance(operation, InstanceType):
@@ -76,11 +78,11 @@ def _probe(cluster: ModelledCluster, spec: Topology, step: Step, context: Operat
     if isinstance(operation, ApplyConfiguration | SyncOmniCluster):
         return operation.probe(context)
     if isinstance(operation, AwsStep):
-        return Found({}, operation.compare_with(earlier, spec))
+        return Found(differs=operation.compare_with(earlier, spec))
     if isinstance(operation, WaitOperation):
         # A member has passed the checks of its own. Another wait has changed because something new must join.
         return Found() if step.declaration.machine else Absent()
-    return Found({}, (FieldDiff("settings", description="its settings change"),))
+    return Found(differs=(FieldDiff("settings", description="its settings change"),))
 
 
 class _ModelledConnections(Connections):
@@ -195,7 +197,7 @@ class _VaultServer:
     """The status of an unsealed server. The first pod is the active one."""
 
     def __init__(self, cluster: ModelledCluster, pod: str) -> None:
-        self._seal = cluster.steps["vault/init"].declaration.seal
+        self._seal = InitializeVault.from_step(cluster.steps["vault/init"]).seal
         self._is_standby = not pod.endswith("-0")
 
     def health(self) -> Health:

@@ -14,6 +14,7 @@ from meshlab.provision.plan.data_loss import LAST_COPY, DataLoss
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.plan import BOOTSTRAP_STEPS, Action, Plan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.plan.traits import Trait
 
 ChangeAction = Literal[
     "add", "edit", "remove", "restart", "stop", "reboot", "reconfigure", "erase", "create", "update", "delete"
@@ -77,20 +78,20 @@ def iter_interruptions(plan: Plan, step: Step) -> Iterator[Change]:
     declared = step.declaration
     edits = plan.edits.get(step.id, ())
     # A replica can have the name of its machine.
-    if declared.restarts and declared.restarts == declared.machines and not declared.replica:
+    if declared.restarts and declared.restarts == declared.machines and not declared.replica.name:
         yield from (Change(name, "reboot") for name in declared.restarts)
-    elif declared.upgrades == "kubernetes":
+    elif declared.disruption.upgrades == "kubernetes":
         yield Change("the control-plane components and kubelets", "restart")
-    elif declared.node_action == "drain" and step.intent != "remove":
+    elif declared.disruption.node_action == "drain" and step.intent != "remove":
         yield Change(declared.machine, "stop", "pods")
-    elif step.operation == "chains.scale" and _runs_afterwards(plan, declared.replica):
-        yield Change(declared.replica, "restart")
-    elif step.operation == "chains.scale":
-        guard = declared.replica_guard
+    elif Trait.SCALES_REPLICA in declared.traits and _runs_afterwards(plan, declared.replica.name):
+        yield Change(declared.replica.name, "restart")
+    elif Trait.SCALES_REPLICA in declared.traits:
+        guard = declared.replica.guard
         is_relieved = 0 < guard.needed <= len(guard.spares)
-        yield Change(declared.replica, "stop", after=AFTER_SUCCESSOR if is_relieved else "")
-    elif declared.replica and any(edit.path.startswith("spec.template") for edit in edits):
-        yield Change(declared.replica, "restart")  # Only a replica that serves is declared.
+        yield Change(declared.replica.name, "stop", after=AFTER_SUCCESSOR if is_relieved else "")
+    elif declared.replica.name and any(edit.path.startswith("spec.template") for edit in edits):
+        yield Change(declared.replica.name, "restart")  # Only a replica that serves is declared.
     else:
         yield from (Change(name, "restart") for name in declared.restarts)
         yield from (change for edit in edits for change in _iter_config_interruptions(step, edit))
@@ -98,8 +99,9 @@ def iter_interruptions(plan: Plan, step: Step) -> Iterator[Change]:
 
 def _runs_afterwards(plan: Plan, replica: str) -> bool:
     """Return whether another step starts a replica after the one that stops it."""
-    steps = (step for step in plan if step.intent == "ensure" and step.declaration.replica == replica)
-    return sum(step.operation in ("chains.scale", "chains.replica") for step in steps) > 1
+    steps = (step for step in plan if step.intent == "ensure" and step.declaration.replica.name == replica)
+    sets_replicas = Trait.SCALES_REPLICA | Trait.APPLIES_REPLICA
+    return sum(bool(step.declaration.traits & sets_replicas) for step in steps) > 1
 
 
 def _iter_config_interruptions(step: Step, edit: FieldDiff) -> Iterator[Change]:
@@ -117,8 +119,8 @@ def _iter_config_interruptions(step: Step, edit: FieldDiff) -> Iterator[Change]:
 def _list_erased(plan: Plan, step: Step) -> list[str]:
     """Return the disks, data and keys that a pending step discards, without the copies in `Plan.losses`."""
     declared = step.declaration
-    if declared.install_disks:
-        return [f"{declared.install_disks[name]} on {name}" for name in _list_installed(plan, step)]
+    if declared.config.install_disks:
+        return [f"{declared.config.install_disks[name]} on {name}" for name in _list_installed(plan, step)]
     if step.id in plan.done_once:
         return []
     listed = {loss.name for loss in plan.losses}
@@ -138,8 +140,10 @@ def _name_loss(loss: DataLoss) -> str:
 
 def _list_installed(plan: Plan, step: Step) -> list[str]:
     """Return the machines on whose disk a step installs Talos. Instances boot an image that is already installed."""
-    instances = {other.declaration.machine for other in plan if other.operation == "aws.instance"}
-    machines = [name for name in step.declaration.install_disks if name not in instances]
+    instances = {
+        other.declaration.machine for other in plan if Trait.LAUNCHES_MACHINE in other.declaration.traits
+    }
+    machines = [name for name in step.declaration.config.install_disks if name not in instances]
     if not plan.actions:
         return machines
     is_first_config = plan.purpose != "bring-up" or (step.id in BOOTSTRAP_STEPS and not updates_cluster(plan))

@@ -4,12 +4,12 @@ A step stores its arguments as JSON, and approvals are bound to the hash of that
 read from the stored form and never saved, so a plan of any release has one and keeps its hash.
 
 Each operation's class declares its own steps (`Operation.declare`). Guards, summaries and prompts read
-`Step.declaration`. To give them a new fact, add a field here.
+`Step.declaration`. A fact that only one kind of operation has stays a field of its class (`Operation.find_in`).
 """
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Literal
 
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.machine_settings import PlannedNode
@@ -64,6 +64,56 @@ class ReplicaGuard:
     last_copy: str = ""
 
 
+@dataclass(frozen=True)
+class ReplicaChange:
+    """The chain replica that a step changes, the replicas that it waits for first, and the effect on their Service."""
+
+    name: str = ""
+    guard: ReplicaGuard = ReplicaGuard()
+    outage: ServiceOutage | None = None
+
+
+@dataclass(frozen=True)
+class ConfigChange:
+    """The machine configs that a step writes.
+
+    Attributes
+    ----------
+    nodes
+        The settings of the machines whose configs it writes.
+    install_disks
+        By machine, the disk that is overwritten if the machine is not in the cluster yet.
+    is_unchecked
+        Whether the change that it makes to machine configs could not be compared with the running ones.
+    """
+
+    nodes: tuple[PlannedNode, ...] = ()
+    install_disks: Mapping[str, str] = field(default_factory=dict)
+    is_unchecked: bool = False
+
+
+@dataclass(frozen=True)
+class Disruption:
+    """How a step takes running machines out of service.
+
+    Attributes
+    ----------
+    reboots
+        Whether it reboots a running machine: on request, or to apply a change of its config or instance type.
+    upgrades
+        ``talos`` or ``kubernetes``, if it upgrades that software.
+    drains
+        Whether its machines are drained first, by the step itself or by Omni.
+    node_action
+        What it does to the Node of its machine.
+    """
+
+    reboots: bool = False
+    upgrades: str = ""
+    drains: bool = False
+    node_action: NodeAction = ""
+
+
 @dataclass(frozen=True, kw_only=True)
 class Declaration:
     """The needs and effects of a step that runs. The plan's action says whether it runs, and `Step.cost` what it costs.
@@ -89,46 +139,13 @@ class Declaration:
     restarts
         The running machines, serving replicas, Vault pods and Kubernetes components that it restarts or stops.
     erases
-        The data and keys that it discards. It includes `install_disks`.
-    nodes
-        The settings of the machines whose configs it writes.
-    install_disks
-        By machine, the disk that is overwritten if the machine is not in the cluster yet.
+        The data and keys that it discards. It includes `config.install_disks`.
     destroys
         The kind of the most that it can destroy; None for a wait.
-    reboots
-        Whether it reboots a running machine: on request, or to apply a change of its config or instance type.
-    upgrades
-        ``talos`` or ``kubernetes``, if it upgrades that software.
-    drains
-        Whether its machines are drained first, by the step itself or by Omni.
-    node_action
-        What it does to the Node of its machine.
     baseline_machines
         The machines whose workloads it records for the application guard.
-    replica, replica_guard, outage
-        The chain replica that it changes, the replicas that it waits for first, and the effect on their Service.
-    checks_archive, next_stateful_set
-        Whether it first checks the replica's `initial-data`, and the StatefulSet that names the archive if a later
-        step replaces the deployed one.
-    replacements
-        The objects that the API server must accept in a dry run before it stops a replica or erases its data.
-    completes_on_return
-        Whether it changes the object of a replica whose machine is down, and so does not wait for the new pod.
     rollback
         How to return to the previous version of a replica if this wait for the new one fails.
-    installs_cni
-        Whether a config patch installs the CNI plugin that it waits for.
-    local_path
-        The directory of the local PersistentVolume that it applies.
-    seal
-        The kind of Vault's seal that it sets up or migrates to.
-    is_unchecked
-        Whether the change that it makes to machine configs could not be compared with the running ones.
-    remains
-        The resources that an AWS-only destroy leaves outside AWS.
-    probe_pods
-        The names of the short-lived pods that a verification runs.
     """
 
     systems: tuple[str, ...] = ()
@@ -143,28 +160,12 @@ class Declaration:
     deletes: tuple[str, ...] = ()
     restarts: tuple[str, ...] = ()
     erases: tuple[str, ...] = ()
-    nodes: tuple[PlannedNode, ...] = ()
-    install_disks: Mapping[str, str] = field(default_factory=dict)
     destroys: Destroys | None = None
-    reboots: bool = False
-    upgrades: str = ""
-    drains: bool = False
-    node_action: NodeAction = ""
     baseline_machines: tuple[str, ...] = ()
-    replica: str = ""
-    replica_guard: ReplicaGuard = ReplicaGuard()
-    outage: ServiceOutage | None = None
-    checks_archive: bool = False
-    next_stateful_set: dict[str, Any] | None = None
-    replacements: tuple[dict[str, Any], ...] = ()
-    completes_on_return: bool = False
     rollback: str = ""
-    installs_cni: bool = False
-    local_path: str = ""
-    seal: str = ""
-    is_unchecked: bool = False
-    remains: tuple[str, ...] = ()
-    probe_pods: tuple[str, ...] = ()
+    config: ConfigChange = ConfigChange()
+    disruption: Disruption = Disruption()
+    replica: ReplicaChange = ReplicaChange()
 
     @property
     def machine(self) -> str:

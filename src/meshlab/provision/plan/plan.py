@@ -157,7 +157,7 @@ class Plan:
     def remains(self) -> tuple[str, ...]:
         """The resources that an AWS-only destroy leaves outside AWS; empty for every other plan."""
         check = self._by_id.get("verify/nothing-left")
-        return check.declaration.remains if check else ()
+        return check.read_operation().remains if check else ()
 
     @property
     def aws_only(self) -> bool:

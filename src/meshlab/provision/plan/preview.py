@@ -81,7 +81,7 @@ def format_config_effects(plan: Plan, step: Step) -> list[str]:
         interrupts_nothing = edit.interrupts == ()
         if not (interrupts_nothing and edit.effect in RESTARTING_EFFECTS):
             effects.add(edit.effect)
-    reboots = step.declaration.reboots or any(edit.reboots for edit in edits)
+    reboots = step.declaration.disruption.reboots or any(edit.reboots for edit in edits)
     texts = [text for effect, text in EFFECT_DESCRIPTIONS.items() if effect in effects]
     if len(texts) > 1:  # Each is about other settings, and they would seem to contradict each other.
         first, *others = texts

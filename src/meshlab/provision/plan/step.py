@@ -74,7 +74,7 @@ class Step:
         ``ensure`` creates or updates, ``remove`` deletes, and ``check`` verifies.
     operation, settings
         The operation's name, such as ``aws.vpc``, and its arguments: plain JSON, never secrets. Only the
-        operation's class reads the settings; other code reads `declaration`.
+        operation's class reads the settings; other code reads `declaration` or the fields of that class.
     natural_key
         The tag, name or address that identifies the resource without the journal.
     needs
@@ -124,6 +124,10 @@ class Step:
             return Declaration()  # The runner refuses such a step.
         declaration: Declaration = operation.declare()
         return replace(declaration, cluster_uid=self.settings.get(CLUSTER_UID, ""))
+
+    def runs(self, *operation_types: type[StepOperation]) -> bool:
+        """Return whether the step's operation is one of these classes. A subclass is another operation."""
+        return any(self.operation == operation_type.name for operation_type in operation_types)
 
     def read_operation(self) -> Any:
         """Return the step's `Operation`; None if this release does not have it."""

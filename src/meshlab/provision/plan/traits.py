@@ -19,6 +19,12 @@ class Trait(Flag):
     """It costs nothing on AWS, so it need not wait for the on-premises machines."""
     PREPARES_MACHINES = auto()
     """It finds or inspects machines, or lets them join Omni."""
+    LAUNCHES_MACHINE = auto()
+    """It launches an instance, whose image is already installed."""
+    APPLIES_REPLICA = auto()
+    """It applies the StatefulSet of a chain replica."""
+    SCALES_REPLICA = auto()
+    """It stops or starts a chain replica."""
     WAITS_FOR_BOOT = auto()
     """It waits for a machine to boot and connect to Omni."""
     WAITS_FOR_CONTROL_PLANE = auto()

@@ -32,6 +32,7 @@ from meshlab.provision.systems.kubernetes.baseline import GUARD_KINDS, get_boot_
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.reading import find_node, read_kinds
 from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
+from meshlab.provision.systems.results import ReadinessResult
 
 ALLOW_LABEL = "meshlab/allow-disruption"
 """A Node label that turns the guard off for that node until it reboots. Its value is the start of the boot ID."""
@@ -73,7 +74,7 @@ class ApplicationGate:
             context.wait_until(lambda: self._check(guarded, context, fresh_blocks), timeout_s, step.title)
 
     def _check(self, guarded: GuardedStep, context: OperationContext, fresh_blocks: FreshBlocks) -> Probe:
-        if context.get_result_value(guarded.baseline, "baseline") == {}:
+        if context.get_result(guarded.baseline).read_as(ReadinessResult).baseline == {}:
             context.report_progress("applications not checked: the Kubernetes API is unreachable")
             return Found()
         try:
@@ -146,7 +147,9 @@ class ApplicationGate:
         draining_node = next(iter(nodes.values())).name if is_draining else ""
         earlier_steps = (self._plan[step_id] for step_id in self._plan.ancestors(guarded.step.id))
         retired = [
-            step.declaration.machine for step in earlier_steps if step.declaration.node_action == "delete"
+            step.declaration.machine
+            for step in earlier_steps
+            if step.declaration.disruption.node_action == "delete"
         ]
         running = RunningApplications.from_snapshot(
             self._topology, unbind_unready_pods(snapshot, draining_node), retired

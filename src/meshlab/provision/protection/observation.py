@@ -122,7 +122,7 @@ class Observer:
     def track(self, step: Step) -> Iterator[None]:
         """Count the pods of a node as down from the moment that a step reboots it."""
         containers = set()
-        reboots = is_reboot(step) or step.operation == UpgradeTalos.name
+        reboots = is_reboot(step) or step.runs(UpgradeTalos)
         for effect in step.effects if reboots else ():
             node = find_node(self._snapshot, effect.component, step.declaration.address)
             pods = self._snapshot.get_records("Pod")

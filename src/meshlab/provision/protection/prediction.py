@@ -71,7 +71,7 @@ def predict_interruptions(plan: Plan, topology: Topology) -> list[PredictedInter
 def _iter_replica_changes(plan: Plan) -> Iterator[PredictedInterruption]:
     """Yield the prediction of each step that restarts or stops a chain replica."""
     for step in plan:
-        if outage := step.declaration.outage:
+        if outage := step.declaration.replica.outage:
             yield PredictedInterruption(
                 outage.workload,
                 outage.replicas,

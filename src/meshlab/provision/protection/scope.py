@@ -32,6 +32,6 @@ def find_guarded_steps(plan: Plan) -> dict[str, GuardedStep]:
         )
         if machines:
             baselines = [baseline_by_machine.pop(machine) for machine in machines]
-            drains = declaration.drains
+            drains = declaration.disruption.drains
             guarded[step.id] = GuardedStep(step, machines, "drain" if drains else "reboot", baselines[0])
     return guarded

@@ -24,7 +24,7 @@ _MAX_APPLICATIONS = 8
 def format_protection_notices(plan: Plan, topology: Topology) -> list[str]:
     """Return the predicted interruptions, and what the guard cannot enforce in this plan."""
     guarded_steps = find_guarded_steps(plan).values()
-    declares_outage = any(step.declaration.outage for step in plan)
+    declares_outage = any(step.declaration.replica.outage for step in plan)
     if not guarded_steps and not declares_outage:
         return []
 

@@ -174,18 +174,19 @@ def _is_full(plan: Plan) -> bool:
 
 def _list_upgraded(plan: Plan) -> set[str]:
     """Return the fields of `CLUSTER` that a plan upgrades, such as ``versions.talos``."""
-    return {f"versions.{step.declaration.upgrades}" for step in plan if step.declaration.upgrades}
+    upgraded = {step.declaration.disruption.upgrades for step in plan}
+    return {f"versions.{software}" for software in upgraded if software}
 
 
 def _list_retired(plan: Plan) -> set[str]:
     """Return the components of the machines that a plan removes."""
     declarations = (step.declaration for step in plan)
-    return {f"machine {item.machine}" for item in declarations if item.node_action == "delete"}
+    return {f"machine {item.machine}" for item in declarations if item.disruption.node_action == "delete"}
 
 
 def _list_resynced(plan: Plan) -> set[str]:
     """Return the machines on which a plan erases a chain replica."""
-    return {step.declaration.machine for step in plan if step.operation == EraseVolumes.name}
+    return {step.declaration.machine for step in plan if step.runs(EraseVolumes)}
 
 
 def _track_machines(runs: Sequence[_StoredRun]) -> Topology:

@@ -43,6 +43,7 @@ from meshlab.provision.state.records import Outcome, Record, RecordKind
 from meshlab.provision.state.seal import seal, verify
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import ClientsRequired, RunDirectory, Workspace
+from meshlab.provision.systems.outcome import Result
 from meshlab.provision.systems.talos.patches.references import store_patches
 
 RUNNER_COMMAND = (sys.executable, "-P", "-m", "meshlab.provision.run.runner")
@@ -481,10 +482,10 @@ class RunHandle:
         """Return each step's state: waiting, working, done, adopted, failed, needs-you or refused."""
         return compute_step_states(self.plan, self.records())
 
-    def results(self) -> dict[str, dict[str, object]]:
+    def results(self) -> dict[str, Result]:
         """Return the results of the completed steps."""
         with self._open_journal() as journal:
-            return {step: dict(data) for step, data in journal.read_results(self.plan.run).items()}
+            return journal.read_results(self.plan.run)
 
     def timeline(self) -> Timeline:
         """Return the timeline of the steps executed so far."""

@@ -31,7 +31,6 @@ from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Found, Result, StepFailed, Unclear, Unreachable
 from meshlab.provision.systems.vault.keys import TokenRejected
-from meshlab.provision.systems.verify import UNCHECKED_KEY
 
 BoundaryHook = Callable[[str, str], None]
 """Called with (boundary name, step id) around each journal write and side effect. Crash tests kill the process
@@ -174,7 +173,7 @@ class StepAttempt:
             self._context.report_progress(probe.reason)
             return None
         if self._step.intent == "remove":
-            return None if isinstance(probe, Found) else self._adopt("already removed", {})
+            return None if isinstance(probe, Found) else self._adopt("already removed", Result())
         if matches:
             assert isinstance(probe, Found)
             return self._adopt("already in place", probe.result)
@@ -185,8 +184,10 @@ class StepAttempt:
         earlier = [record for record in history if record.kind in COMPLETION_KINDS]
         if not (self._was_unreachable and earlier):
             raise error
-        result = {**earlier[-1].data, "note": f"not checked: {error}", UNCHECKED_KEY: str(error)}
-        self._journal.add(self._run, self._step.id, RecordKind.ADOPTED, result["note"], data=result)
+        note = f"not checked: {error}"
+        skipped = Result(unchecked_reason=str(error), details={"note": note})
+        result = Result.from_stored(earlier[-1].data).merge(skipped)
+        self._journal.add(self._run, self._step.id, RecordKind.ADOPTED, note, data=result.to_stored())
         return result
 
     def _resolve_open_intent(self, intent: Record) -> Result | None:
@@ -199,7 +200,7 @@ class StepAttempt:
         resolution = resolve(self._operation, self._make_context(), intent.time)
         if resolution.verdict == "adopted":
             self._on_boundary("before-result", self._step.id)
-            adopted = self._adopt(resolution.reason, resolution.result or {})
+            adopted = self._adopt(resolution.reason, resolution.result or Result())
             self._on_boundary("after-result", self._step.id)
             return adopted
         if resolution.verdict == "needs-you":
@@ -291,21 +292,18 @@ class StepAttempt:
         else:
             result = self._operation.perform(context)
         self._on_boundary("after-effect", self._step.id)
-        # In a result, `holds` is whether a check passed, and `said` is the step's message.
-        if self._step.intent == "check" and not result.get("holds", True):
-            raise VerificationFailed(
-                f"{self._step.title}: {result.get('said', 'a claim does not hold')}", result
-            )
+        if self._step.intent == "check" and result.passed is False:
+            raise VerificationFailed(f"{self._step.title}: {result.message or 'a check failed'}", result)
         self._on_boundary("before-result", self._step.id)
         self._journal.add(
             self._run,
             self._step.id,
             RecordKind.RESULT,
-            str(result.get("said", "")),
+            result.message,
             attempt=self._attempts,
             token=context.token,
-            request_id=str(result.get("request_id", "")),
-            data=result,
+            request_id=result.request_id,
+            data=result.to_stored(),
         )
         self._on_boundary("after-result", self._step.id)
         return result
@@ -323,7 +321,7 @@ class StepAttempt:
         if self._step.intent != "remove":
             self._check_ownership(writing=False)
         self._journal.add(
-            self._run, self._step.id, RecordKind.ADOPTED, reason, attempt=self._attempts, data=result,
+            self._run, self._step.id, RecordKind.ADOPTED, reason, attempt=self._attempts, data=result.to_stored(),
             natural_key=self._step.natural_key,
         )  # fmt: skip
         return result
@@ -337,9 +335,9 @@ class StepAttempt:
         kind = RecordKind.NEEDS_YOU if error.reaction == "needs-you" else RecordKind.FAILED
         if isinstance(error, StepRefused):
             kind = RecordKind.REFUSED
-        data: Result = {"reaction": error.reaction, "spent": error.spent}
+        data = {"reaction": error.reaction, "spent": error.spent}
         if isinstance(error, VerificationFailed):
-            data |= error.result
+            data |= error.result.to_stored()
         self._journal.add(
             self._run,
             self._step.id,

@@ -30,7 +30,7 @@ from meshlab.provision.systems.aws.quotes import (
 
 _HOURS_PER_MONTH = Cost(per_hour=1.0).monthly
 DESTROY_POLICY_HINT = "A destroy needs its own IAM policy, which `meshlab plan --destroy --policy` prints."
-_BILLED_OPERATIONS = (Ec2Instance.name, ElasticAddress.name, DiskKey.name, SealKey.name, EndpointZone.name)
+_BILLED_OPERATIONS = (Ec2Instance, ElasticAddress, DiskKey, SealKey, EndpointZone)
 
 
 @dataclass(frozen=True)
@@ -110,15 +110,15 @@ def compute_billing(
         # Price a resource from the plan that created it: this plan may change or omit it.
         source_plan = load_plan(last_completion.run) if last_completion else plan
         step = next((candidate for candidate in source_plan if candidate.id == name), steps.get(name))
-        if step is None or step.operation not in _BILLED_OPERATIONS:
+        if step is None or not step.runs(*_BILLED_OPERATIONS):
             continue
         # An unfinished removal may have deleted it. An unfinished repeat of its creation cannot have.
         confirmed = exists and (open_intent is None or open_intent.step == name)
         # EC2 can accept a launch and then terminate the instance. That puts all earlier launches in doubt.
-        if step.operation == Ec2Instance.name and last_completion and last_completion.seq < failed_launch:
+        if step.runs(Ec2Instance) and last_completion and last_completion.seq < failed_launch:
             confirmed = False
         cost = step.cost
-        if step.operation == ElasticAddress.name:
+        if step.runs(ElasticAddress):
             # A plan has its price only as a part of the instance's, so this is the list price.
             cost = quote_public_address(Topology(plan.cluster, ()))
         charges[name] = Charge(

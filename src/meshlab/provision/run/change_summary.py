@@ -174,7 +174,7 @@ def _get_resource_action(plan: Plan, step: Step) -> ChangeAction | None:
         return None
     if step.intent == "remove":
         return "delete" if step.declaration.deletes else None
-    if step.declaration.replica and not step.declaration.creates:  # Stopping and erasing are effects.
+    if step.declaration.replica.name and not step.declaration.creates:  # Stopping and erasing are effects.
         return None
     if plan.edits.get(step.id):
         return "update"
@@ -184,7 +184,7 @@ def _get_resource_action(plan: Plan, step: Step) -> ChangeAction | None:
 
 def _name_resource(step: Step) -> str:
     declared = step.declaration
-    if step.operation in (ApplyConfiguration.name, ReconfigureMachine.name):
+    if step.runs(ApplyConfiguration, ReconfigureMachine):
         return f"the machine config of {declared.machine}"
     return ", ".join(declared.deletes or declared.creates or declared.changes) or f"“{step.title}”"
 

@@ -26,7 +26,7 @@ def _is_changing(step: Step) -> bool:
 
 def describe_offline_refusal(plan: Plan, step: Step) -> str:
     """Say why a step must not run without the bucket; "" if it may."""
-    if plan.purpose == "recovery" or step.operation == UnsealVault.name or not _is_changing(step):
+    if plan.purpose == "recovery" or step.runs(UnsealVault) or not _is_changing(step):
         return ""
     return f"--offline allows only unsealing and --recover, not the step {step.id} ({step.title})"
 

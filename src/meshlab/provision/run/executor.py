@@ -5,7 +5,7 @@ a serving replica. Resources that the plan found in place are adopted early, wit
 the step records the resource as its result, and changes nothing.
 
 An outage of the shared state's bucket interrupts every step at its next request. Afterwards the steps start again from
-the journal, as after a crash, so the guards judge the cluster as it is then.
+the journal, as after a crash, so the guards evaluate the cluster as it is then.
 """
 
 from collections import Counter
@@ -141,7 +141,7 @@ class Executor:
     def _run_until_outage(self, pool: ThreadPoolExecutor) -> BucketOutage | None:
         """Run the steps that the journal lacks. Return the outage that interrupted them, if any."""
         run = self._plan.run
-        self._results = {step: dict(data) for step, data in self._journal.read_results(run).items()}
+        self._results = self._journal.read_results(run)
         self._journal.set_outcome(run, Outcome.RUNNING)
         try:
             while self._submit_ready_steps(pool) or self._in_flight:

@@ -26,17 +26,14 @@ from meshlab.provision.systems.vault.snapshots import SaveVaultSnapshot
 
 LEASE_CHECK = "lease"
 _WAIVER = "run without the lease"
-_RECOVERY_OPERATIONS = frozenset(
-    operation.name
-    for operation in (
-        UnsealVault,
-        SaveEtcdSnapshot,
-        SaveVaultSnapshot,
-        DefragmentEtcd,  # A full etcd refuses to write the lease.
-        DisarmEtcdAlarm,
-        FetchOmniTalosconfig,  # Expired credentials cannot read it.
-        IssueOmniKubeconfig,
-    )
+_RECOVERY_OPERATIONS = (
+    UnsealVault,
+    SaveEtcdSnapshot,
+    SaveVaultSnapshot,
+    DefragmentEtcd,  # A full etcd refuses to write the lease.
+    DisarmEtcdAlarm,
+    FetchOmniTalosconfig,  # Expired credentials cannot read it.
+    IssueOmniKubeconfig,
 )
 _NODES_STEP = "kubernetes/nodes"
 
@@ -73,7 +70,7 @@ def require_lease(
 
 
 def _needs_lease(plan: Plan, step: Step) -> bool:
-    is_recovery = plan.purpose == "recovery" or step.operation in _RECOVERY_OPERATIONS
+    is_recovery = plan.purpose == "recovery" or step.runs(*_RECOVERY_OPERATIONS)
     is_local = step.system == "strongbox"
     return not (is_recovery or is_local or step.intent == "check" or is_wait_step(step))
 

@@ -184,7 +184,7 @@ class PhaseReporter(ProgressReporter):
             return False
         step = self._plan[event.step]
         manual_boot = Trait.WAITS_FOR_BOOT in step.declaration.traits and not step.declaration.launched_by
-        manual = manual_boot or step.operation == PodNetworkReady.name
+        manual = manual_boot or step.runs(PodNetworkReady)
         return manual or event.text.startswith(("warning:", "FAILED"))
 
     def _report_line(self, text: str) -> None:

@@ -57,7 +57,7 @@ def resolve(
             continue
         if isinstance(probe, Unreachable):
             if clock() >= retry_deadline:
-                raise StepFailed(f"{operation.step.title}: {probe.reason}", "retry", silent=True)
+                raise StepFailed(f"{operation.step.title}: {probe.reason}", "retry", unresponsive=True)
             context.report_progress(f"cannot check the current state yet: {probe.reason}")
             _pause(context)
             continue

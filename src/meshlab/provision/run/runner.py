@@ -55,7 +55,8 @@ from meshlab.provision.systems.aws.account import (
     require_same_account,
 )
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.outcome import Result, StepFailed
+from meshlab.provision.systems.results import AccountResult
 from meshlab.provision.systems.talos.maintenance.etcd_recovery import RestoreEtcd
 
 EXIT_CODES = {Outcome.DONE: 0, Outcome.CHECK_FAILED: CheckFailed.exit_code, Outcome.REFUSED: 2}
@@ -239,11 +240,11 @@ def _find_account_problem(plan: Plan, context: OperationContext, journal: Journa
     """
     if not (has_aws_steps(plan) and can_reach_aws(context.target)):
         return ""
-    preflight = journal.read_results(plan.run).get(PREFLIGHT_STEP_ID, {})
+    preflight = journal.read_results(plan.run).get(PREFLIGHT_STEP_ID, Result()).read_as(AccountResult)
     account_changed = False
     try:
         require_same_account(context)
-        if "account" in preflight and not read_recorded_locations(journal):
+        if preflight.account and not read_recorded_locations(journal):
             account_changed = not AwsLocation.from_preflight(preflight).matches(
                 AwsLocation.from_caller(context)
             )
@@ -282,7 +283,7 @@ def _select_lease_backends(plan: Plan, topology: Topology, connections: Connecti
     if connections.is_foreign_cluster and has_only_checks(plan):
         return []  # taking the Lease would be this plan's only write
     # Without etcd quorum, every API server would time out and delay the recovery.
-    no_api = any(step.operation == RestoreEtcd.name for step in plan)
+    no_api = any(step.runs(RestoreEtcd) for step in plan)
     no_api |= plan.aws_only and plan.mode == "omni"  # the Kubernetes API is behind Omni
     backends: list[LeaseBackend] = [] if no_api else [KubernetesLeaseBackend(lambda: connections.kubernetes)]
     if needs_aws_lease(plan, topology) and can_reach_aws(connections.target):

@@ -168,7 +168,7 @@ def is_irreversible(plan: Plan, step: Step) -> bool:
         return True
     if step.id in plan.done_once and plan.actions.get(step.id) is not Action.CREATE:
         return False  # The runner never repeats it.
-    if step.operation == SyncOmniCluster.name:  # On creation, Omni bootstraps etcd.
+    if step.runs(SyncOmniCluster):  # On creation, Omni bootstraps etcd.
         return plan.actions.get(step.id) is not Action.CHANGE
     return step.irreversible or step.declaration.destroys in LASTING_LOSSES
 
@@ -224,7 +224,7 @@ def format_pause_warnings(plan: Plan, completed_steps: Collection[str]) -> list[
     warnings = [
         f"{step.declaration.machine} stays cordoned until {step.id} has run"
         for step in pending_steps
-        if step.declaration.node_action == "uncordon"
+        if step.declaration.disruption.node_action == "uncordon"
         and f"kubernetes/drain-{step.declaration.machine}" in completed_steps
     ]
     changes = [plan.resolve_effects(step) for step in plan.changes if step.id in completed_steps]
@@ -233,7 +233,7 @@ def format_pause_warnings(plan: Plan, completed_steps: Collection[str]) -> list[
         unseal = [
             step.id
             for step in pending_steps
-            if step.operation == UnsealVault.name and step.id.endswith(f"-after-{machine}")
+            if step.runs(UnsealVault) and step.id.endswith(f"-after-{machine}")
         ]
         if unseal:
             warnings.append(f"Vault on {machine} may be down or sealed until {unseal[-1]} has run")

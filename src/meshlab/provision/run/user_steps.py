@@ -3,7 +3,6 @@
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
 
 from meshlab.model import Topology
 from meshlab.model.constraints import parse_taint
@@ -12,9 +11,10 @@ from meshlab.provision.edit_limits import describe_partial_edits, list_replicas_
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.applied_spec import SpecEdits, find_spec_edits
 from meshlab.provision.run.attach import RunHandle
+from meshlab.provision.systems.outcome import Result
 from meshlab.provision.systems.talos.manifest_sync import format_sync_command, needs_manifest_sync
 from meshlab.provision.systems.talos.node_metadata import select_taints
-from meshlab.provision.systems.verify import VERIFY_STEP_ID, list_checks
+from meshlab.provision.systems.verify import get_report, list_checks
 
 _SYNC_REASON = "Talos does not update existing Kubernetes objects, so sync its manifests"
 
@@ -31,13 +31,13 @@ def list_user_steps(
     plan: Plan,
     topology: Topology,
     spec_edits: SpecEdits,
-    results: Mapping[str, Mapping[str, Any]] | None = None,
+    results: Mapping[str, Result] | None = None,
 ) -> list[UserStep]:
     """Return each command once: those that the plan foresees, and those that the checks in a run's `results` await."""
     steps = []
     if plan.purpose == "bring-up" and needs_manifest_sync(plan, topology):
         steps.append(UserStep(format_sync_command(topology, plan.mode), _SYNC_REASON))
-    for check in list_checks((results or {}).get(VERIFY_STEP_ID, {})):
+    for check in list_checks(get_report(results or {})):
         if "command" in check:
             steps.append(UserStep(check["command"], check["measured"]))
     for name in plan.dropped_workers:

@@ -91,11 +91,13 @@ def _require_node_names(plan: Plan, target: Target, steps: Collection[str] | Non
 
     A drain treats a missing Node as drained, so an upgrade would reboot a Node of another name with its pods.
     """
-    uncordoned = {step.declaration.machine for step in plan if step.declaration.node_action == "uncordon"}
+    uncordoned = {
+        step.declaration.machine for step in plan if step.declaration.disruption.node_action == "uncordon"
+    }
     drains = [
         step
         for step in plan
-        if step.declaration.node_action == "drain" and (steps is None or step.id in steps)
+        if step.declaration.disruption.node_action == "drain" and (steps is None or step.id in steps)
     ]
     with Connections.read_only(target, plan.cluster) as connections:
         for step in drains:

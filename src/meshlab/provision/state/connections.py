@@ -160,7 +160,7 @@ class Connections:
             self._talos_clients = SingleFlightCache()
 
     @contextmanager
-    def _with_breaker(self, host: str, is_silent: Callable[[LiveError], bool]) -> Iterator[None]:
+    def _with_breaker(self, host: str, is_unresponsive: Callable[[LiveError], bool]) -> Iterator[None]:
         """Count the block's failures to reach a host. Once there are too many, raise the last one instead."""
         breaker = self._shared_breaker or self._breaker
         if breaker is None:
@@ -170,7 +170,7 @@ class Connections:
         try:
             yield
         except LiveError as error:
-            if is_silent(error):
+            if is_unresponsive(error):
                 breaker.record_failure(host, error)
             raise
         breaker.record_success(host)
@@ -310,9 +310,9 @@ class Connections:
             raise NoRouteError(f"Omni does not answer, so the state of {address} is unknown")
         cache_key = address, maintenance, timeout, fingerprint
 
-        def is_silent(error: LiveError) -> bool:
-            is_omni_silent = through_omni and isinstance(error, NoRouteError)
-            return is_omni_silent or (isinstance(error, TalosError) and error.silent)
+        def is_unresponsive(error: LiveError) -> bool:
+            is_omni_unresponsive = through_omni and isinstance(error, NoRouteError)
+            return is_omni_unresponsive or (isinstance(error, TalosError) and error.silent)
 
         def open_client(owner: ExitStack) -> TalosClient:
             return owner.enter_context(
@@ -320,7 +320,7 @@ class Connections:
             )
 
         try:
-            with self._with_breaker(address, is_silent), ExitStack() as stack:
+            with self._with_breaker(address, is_unresponsive), ExitStack() as stack:
                 if self._breaker is None:
                     yield open_client(stack)
                 else:  # A `probe_session` keeps its clients open, to reuse them.
@@ -492,12 +492,12 @@ class Connections:
             with self.pod_streams(pod) as api:
                 return open_pod_tls(api, NAMESPACE, pod, PORT, trusted)
 
-        def is_silent(error: LiveError) -> bool:
+        def is_unresponsive(error: LiveError) -> bool:
             return isinstance(error, VaultError) and error.kind == "unreachable"
 
         url = f"https://{get_pod_hostname(pod)}:{PORT}"
         timeout_s = self.target.timeouts.call
-        with self._with_breaker(pod, is_silent):
+        with self._with_breaker(pod, is_unresponsive):
             # Fail over to a responsive API server before forwarding the port.
             self.kubernetes.text("GET", "/version")
             with VaultClient(url, name=pod, token=token, timeout_s=timeout_s, dial=dial) as client:

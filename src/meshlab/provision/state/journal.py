@@ -22,6 +22,7 @@ from meshlab.model import LiveError
 from meshlab.provision.state import hash_chain
 from meshlab.provision.state.hung_writer import kill_hung_writer, mark_if_protected
 from meshlab.provision.state.records import COMPLETION_KINDS, Outcome, Record, RecordKind, checksum, dumps
+from meshlab.provision.systems.outcome import Result
 
 BUSY_TIMEOUT_S = 10.0
 """How long to wait for another writer. A healthy write takes less than a hundredth of this."""
@@ -242,9 +243,10 @@ class Journal:
         rows = self._query(f"SELECT {COLUMNS} FROM records WHERE step = ? ORDER BY seq", (step,))
         return [read_record(row) for row in rows]
 
-    def read_results(self, run: str) -> dict[str, Mapping[str, Any]]:
+    def read_results(self, run: str) -> dict[str, Result]:
         """Return the results of a run's completed steps, by step id."""
-        return {record.step: record.data for record in self.records(run) if record.kind in COMPLETION_KINDS}
+        completions = (record for record in self.records(run) if record.kind in COMPLETION_KINDS)
+        return {record.step: Result.from_stored(record.data) for record in completions}
 
     def read_step_history(self, step: str) -> list[Record]:
         """Return a step's intents and their resolutions from all runs of the current generation."""

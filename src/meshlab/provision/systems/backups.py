@@ -81,12 +81,14 @@ class UseBackupBucket(Operation):
         wanted = BackupBucket.resolve(self.location, context.secret_store)
         stored = BackupBucket.read(context.secret_store)
         if stored and stored.to_entry().reveal() == wanted.to_entry().reveal():
-            return Found({"kept": BUCKET_ENTRY})
+            return Found(Result(stored_secret=BUCKET_ENTRY))
         self._check(context, wanted, writes=False)
         if stored is None:
             return Absent()
         before, after = (f"{item.location.url} with the key {item.key_id}" for item in (stored, wanted))
-        return Found({}, (FieldDiff("bucket", before, after, "the bucket or its access key has changed"),))
+        return Found(
+            differs=(FieldDiff("bucket", before, after, "the bucket or its access key has changed"),)
+        )
 
     def perform(self, context: OperationContext) -> Result:
         store = context.secret_store
@@ -94,7 +96,7 @@ class UseBackupBucket(Operation):
         self._check(context, wanted, writes=True)
         key = store.get(OPENPGP_KEY_ENTRY) or backup_bucket.generate_openpgp_key()
         store.update({BUCKET_ENTRY: wanted.to_entry(), OPENPGP_KEY_ENTRY: key})
-        return {"kept": BUCKET_ENTRY}
+        return Result(stored_secret=BUCKET_ENTRY)
 
     def _check(self, context: OperationContext, wanted: BackupBucket, *, writes: bool) -> None:
         """Make the calls that a backup and a restore make. Unlike boto3, the Jobs follow no redirect to a region."""

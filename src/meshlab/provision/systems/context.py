@@ -114,9 +114,13 @@ class OperationContext:
             if step in self.absent:
                 raise MissingPrerequisiteError(step)
 
-    def get_result_value(self, step: str, key: str) -> Any:
-        """Return one value of an earlier step's result, or None if the step or the key is missing."""
-        return self.results.get(step, {}).get(key)
+    def get_result(self, step: str) -> Result:
+        """Return the result of an earlier step, or an empty one if it has none."""
+        return self.results.get(step, Result())
+
+    def find_resource_id(self, step: str) -> str | None:
+        """Return the id of the resource that an earlier step has created or found."""
+        return self.get_result(step).resource_id or None
 
     def with_changes(self, **changes: Any) -> OperationContext:
         """Return a copy with the given fields replaced."""

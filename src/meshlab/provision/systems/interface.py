@@ -9,7 +9,7 @@ from typing import Any, ClassVar, Self
 from meshlab.live import yaml_text
 from meshlab.model import Topology
 from meshlab.provision.plan.builder import PlanBuilder
-from meshlab.provision.plan.declaration import Declaration, Goal
+from meshlab.provision.plan.declaration import Declaration, Disruption, Goal
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.settings import read_settings, write_settings
@@ -77,6 +77,8 @@ class Operation(ABC):
     issues_credentials: ClassVar[str] = ""
     """The system whose credentials it issues for the steps after it."""
     traits: ClassVar[Trait] = Trait.NONE
+    restarts_machines: ClassVar[bool] = False
+    disruption: ClassVar[Disruption] = Disruption()
     destroys: ClassVar[Destroys | None] = None
     """The most that `perform` can destroy. Only a wait leaves this None."""
     destroys_when_undone: ClassVar[Destroys | None] = None
@@ -98,6 +100,11 @@ class Operation(ABC):
         operation = read_settings(cls, step.settings)
         operation.step = step
         return operation
+
+    @classmethod
+    def find_in(cls, steps: Iterable[Step]) -> list[Self]:
+        """Return the operations of those steps that run this class."""
+        return [cls.from_step(step) for step in steps if step.runs(cls)]
 
     def to_settings(self) -> dict[str, Any]:
         """Return the fields as a plan stores them."""
@@ -129,7 +136,9 @@ class Operation(ABC):
             issues_credentials=self.issues_credentials,
             machines=machines,
             destroys=destroys,
+            restarts=machines if self.restarts_machines else (),
             erases=erases,
+            disruption=self.disruption,
         )
         if removes:
             return replace(declaration, deletes=written)
@@ -198,6 +207,13 @@ class Operation(ABC):
         return not self.step.irreversible
 
 
+class ActionOperation(Operation):
+    """An operation that leaves nothing for a probe to find, such as a restart or a snapshot. It always runs."""
+
+    def probe(self, context: OperationContext) -> Probe:
+        return Absent()
+
+
 class WaitOperation(Operation):
     """An operation that changes nothing and waits for a condition, reporting its status meanwhile.
 
@@ -214,7 +230,7 @@ class WaitOperation(Operation):
         except StepFailed as error:
             if error.reaction in ("stop", "needs-you"):
                 raise
-            return Unreachable(str(error)) if error.silent else Absent(str(error))
+            return Unreachable(str(error)) if error.unresponsive else Absent(str(error))
 
     @abstractmethod
     def check(self, context: OperationContext) -> Probe:
@@ -225,7 +241,7 @@ class WaitOperation(Operation):
         return self.wait_until(context, lambda: self.probe(context), deadline)
 
     def undo(self, context: OperationContext) -> Result:
-        return {}
+        return Result()
 
     def render(self, topology: Topology) -> str:
         return ""

@@ -263,7 +263,7 @@ def describe_unapplied_monitors(steps: Iterable[Step], topology: Topology) -> li
         return []
     steps = list(steps)
     if any(step.id.startswith(RULES_STEP_PREFIX) for step in steps):
-        checks = [VerifyCluster.from_step(step) for step in steps if step.operation == VerifyCluster.name]
+        checks = VerifyCluster.find_in(steps)
         notices = (dig(check.expectations, verification.NAME, "notice") for check in checks)
         return list(filter(None, notices))
     return [

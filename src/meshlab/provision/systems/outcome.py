@@ -1,25 +1,63 @@
 """The outcomes of probing a resource, and the errors that operations raise."""
 
-from dataclasses import dataclass, field
-from typing import Any, Literal
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, Literal, Self
 
 from meshlab.model import LiveError
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.settings import read_settings, setting, write_settings
 
-Result = dict[str, Any]
-"""The output of an operation for later steps: ids and addresses as plain JSON, never secrets.
 
-Three keys have a fixed meaning: `said` is the message shown to the user, `holds` is whether a check passed, and
-`kept` marks a step that wrote to the secret store.
-"""
+@dataclass(frozen=True, kw_only=True)
+class Result:
+    """The output of an operation, which the journal stores as JSON. It never holds secrets.
+
+    A value that other code reads is a field, here or in a subclass. Only people read the `details`.
+    """
+
+    message: str = setting(key="said", default="")
+    passed: bool | None = setting(key="holds", default=None)
+    """Whether a check passed."""
+    resource_id: str = setting(key="id", default="")
+    request_id: str = ""
+    stored_secret: str = setting(key="kept", default="")
+    """The entry that the step wrote to the secret store."""
+    unchecked_reason: str = setting(key="unchecked", default="")
+    details: Mapping[str, Any] = field(default_factory=dict)
+
+    @classmethod
+    def from_stored(cls, data: Mapping[str, Any]) -> Self:
+        """Read a result from the journal of any release. Keys that are no field of this class become `details`."""
+        result = read_settings(cls, data)
+        field_keys = write_settings(result).keys()
+        return replace(result, details={key: value for key, value in data.items() if key not in field_keys})
+
+    def to_stored(self) -> dict[str, Any]:
+        """Return the result as the journal stores it."""
+        stored = write_settings(self)
+        return {**stored.pop("details", {}), **stored}
+
+    def read_as[T: Result](self, result_type: type[T]) -> T:
+        """Return the same values as another class. The journal does not record a result's class."""
+        return result_type.from_stored(self.to_stored())
+
+    def merge(self, other: Result) -> Result:
+        """Return the values of both results. Those of `other` take precedence."""
+        return Result.from_stored(self.to_stored() | other.to_stored())
 
 
 @dataclass(frozen=True)
 class Found:
     """The resource exists. `differs` lists the fields that do not match the step."""
 
-    result: Result = field(default_factory=dict)
+    result: Result = field(default_factory=Result)
     differs: tuple[FieldDiff, ...] = ()
+
+    @classmethod
+    def with_details(cls, message: str = "", /, **details: Any) -> Self:
+        """Return a match whose result is only for people who read the journal."""
+        return cls(Result(message=message, details=details))
 
     @property
     def reason(self) -> str:
@@ -69,7 +107,7 @@ class StepFailed(LiveError):
         resumable. ``needs-you``: the user must make the decision that the message describes.
     spent
         The client token is used up, so the next attempt needs a new one.
-    silent
+    unresponsive
         The remote system did not respond.
     """
 
@@ -80,10 +118,10 @@ class StepFailed(LiveError):
         request_id: str = "",
         *,
         spent: bool = False,
-        silent: bool = False,
+        unresponsive: bool = False,
     ) -> None:
         super().__init__(message)
-        self.silent = silent
+        self.unresponsive = unresponsive
         self.reaction: Reaction = reaction
         self.request_id = request_id
         self.spent = spent

@@ -50,4 +50,4 @@ def query_each[ItemT, ResponseT](
 
 
 def _is_transient(error: StepFailed) -> bool:
-    return error.silent or error.reaction == "retry"
+    return error.unresponsive or error.reaction == "retry"

@@ -15,7 +15,6 @@ from typing import Any
 from meshlab.model import LiveError, Machine, Topology
 from meshlab.provision.manifests import probe
 from meshlab.provision.plan.builder import PlanBuilder
-from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.settings import setting
@@ -41,6 +40,7 @@ from meshlab.provision.systems.kubernetes.verification import (
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission
 from meshlab.provision.systems.prometheus.verification import check_prometheus
+from meshlab.provision.systems.results import VerificationReport
 from meshlab.provision.systems.table import SYSTEMS
 from meshlab.provision.systems.talos.verification import check_etcd_quorum, check_mesh
 
@@ -48,8 +48,6 @@ VERIFY_STEP_ID = "verify/claims"
 PASSED_PREFIX = "passed"
 """The prefix of the progress message for a check that passed."""
 VERIFY_DURATION = StepDuration(10.0, 0.3, 3.0)
-UNCHECKED_KEY = "unchecked"
-"""The key of a step's result that says why the step was not checked."""
 _CLAIM_ABOUT_ALL_MACHINES = re.compile(r"every (machine|node)|Talos API")
 _NEED_ALL_MACHINES = (check_mesh, check_system_pods, check_flannel_policies, check_prometheus)
 _NEED_CONTROL_PLANE = (check_etcd_quorum, check_api_servers)
@@ -91,9 +89,6 @@ class VerifyCluster(Operation):
     def list_machines(self) -> tuple[str, ...]:
         return tuple(machine["name"] for machine in self.machines)
 
-    def declare(self) -> Declaration:
-        return replace(super().declare(), probe_pods=tuple(self.probe_placement))
-
     @property
     def _systems(self) -> list[System]:
         return [system for system in SYSTEMS if system.name in self.expectations]
@@ -125,15 +120,15 @@ class VerifyCluster(Operation):
             label = outcome.status.upper() if outcome.is_blocking else outcome.status
             context.report_progress(f"{label}: {outcome.claim} ({outcome.measured})")
         holds = not any(outcome.is_blocking for outcome in outcomes)
-        claims = [outcome.to_dict() for outcome in outcomes if outcome.required]
-        skipped = [outcome.to_dict() for outcome in outcomes if not outcome.required]
-        result: Result = {"holds": holds, "claims": claims, "skipped": skipped}
+        required = tuple(outcome.to_dict() for outcome in outcomes if outcome.required)
+        optional = tuple(outcome.to_dict() for outcome in outcomes if not outcome.required)
+        report = VerificationReport(passed=holds, required=required, optional=optional)
         checks_chains = any(system.name == "chains" for system in self._systems)
         if holds and checks_chains and self.expectations["chains"]:
             # The addresses are only printed, so a role that cannot list them does not fail the run.
             with suppress(StepFailed), translate_kubernetes_errors("reading the chains' addresses"):
-                result["chain_addresses"] = read_addresses(context.connections.kubernetes)
-        return result | {"said": summarize_checks(result)}
+                report = replace(report, chain_addresses=read_addresses(context.connections.kubernetes))
+        return replace(report, message=summarize_checks(report))
 
     @property
     def _down_machines(self) -> list[dict[str, str]]:
@@ -168,14 +163,14 @@ class VerifyCluster(Operation):
         for system in self._systems:
             runnable = []
             for check in system.checks:
-                if obstacle := self._find_obstacle(system, check):
-                    skipped.append(VerificationResult.skipped(_describe_check(check), obstacle))
+                if blocker := self._find_blocker(system, check):
+                    skipped.append(VerificationResult.skipped(_describe_check(check), blocker))
                 else:
                     runnable.append(check)
             systems.append(replace(system, checks=tuple(runnable)))
         return systems, skipped
 
-    def _find_obstacle(self, system: System, check: VerificationCheck) -> str:
+    def _find_blocker(self, system: System, check: VerificationCheck) -> str:
         """Return what keeps a check from running, among the things that the plan leaves out."""
         kinds = self.unavailable.values()
         if system.name == "talos" and "omni" in kinds:
@@ -206,13 +201,19 @@ class VerifyCluster(Operation):
         return "probe pods need approval, also in a plan without changes; `meshlab plan` shows the phrase"
 
 
-def list_checks(result: Mapping[str, Any]) -> list[dict[str, Any]]:
+def list_checks(result: Result) -> list[dict[str, Any]]:
     """Return every check of a verification result, including skipped ones, each with its ``status``."""
-    rows = (*result.get("claims", ()), *result.get("skipped", ()))
+    report = result.read_as(VerificationReport)
+    rows = (*report.required, *report.optional)
     return [{"status": "passed" if row["holds"] else "failed", **row} for row in rows]
 
 
-def summarize_checks(result: Mapping[str, Any]) -> str:
+def get_report(results: Mapping[str, Result]) -> VerificationReport:
+    """Return the verification among a run's results; an empty one if the run has none."""
+    return results.get(VERIFY_STEP_ID, Result()).read_as(VerificationReport)
+
+
+def summarize_checks(result: Result) -> str:
     """Count the checks of a verification result, and name those that failed or did not run."""
     rows = list_checks(result)
     executed_checks = [row for row in rows if row["status"] != "not run"]
@@ -223,10 +224,10 @@ def summarize_checks(result: Mapping[str, Any]) -> str:
     return text
 
 
-def format_verdict(results: Mapping[str, Mapping[str, Any]]) -> str:
+def format_verdict(results: Mapping[str, Result]) -> str:
     """Return ``verified``, with the number of exceptions, from a run's results; empty if it is not verified."""
-    result = results.get(VERIFY_STEP_ID, {})
-    if not result.get("holds"):
+    result = get_report(results)
+    if not result.passed:
         return ""
     statuses = [row["status"] for row in list_checks(result)]
     exceptions = []
@@ -237,15 +238,15 @@ def format_verdict(results: Mapping[str, Mapping[str, Any]]) -> str:
     return f"verified except for {' and '.join(exceptions)}" if exceptions else "verified"
 
 
-def list_skipped_steps(results: Mapping[str, Mapping[str, Any]]) -> list[str]:
+def list_skipped_steps(results: Mapping[str, Result]) -> list[str]:
     """Return a line for each reason why a run has left steps unchecked, which its plan could not foresee."""
-    reasons = {result[UNCHECKED_KEY] for result in results.values() if UNCHECKED_KEY in result}
+    reasons = {result.unchecked_reason for result in results.values() if result.unchecked_reason}
     return [f"not checked: {reason}" for reason in sorted(reasons)]
 
 
-def get_chain_addresses(results: Mapping[str, Mapping[str, Any]]) -> list[dict[str, Any]]:
+def get_chain_addresses(results: Mapping[str, Result]) -> list[dict[str, Any]]:
     """Return the addresses of the chains from a run's results; none unless it has verified them."""
-    return list(results.get(VERIFY_STEP_ID, {}).get("chain_addresses", ()))
+    return get_report(results).chain_addresses or []
 
 
 def verify(

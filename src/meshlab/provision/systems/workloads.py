@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
 
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.provision.plan.declaration import CLUSTER_UID
@@ -11,18 +10,19 @@ from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import System, WaitOperation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
-from meshlab.provision.systems.outcome import Found, Probe, StepFailed
+from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
+from meshlab.provision.systems.results import NamespaceResult
 
 
 def is_workloads_plan(plan: Plan) -> bool:
     """Return whether a plan deploys or removes only workloads."""
-    return any(step.operation == CheckPrerequisites.name for step in plan)
+    return any(step.runs(CheckPrerequisites) for step in plan)
 
 
 def get_server(plan: Plan) -> str:
     """Return the API server that a workloads plan was made for; empty for other plans and for previews."""
-    return next((step.natural_key for step in plan if step.operation == CheckPrerequisites.name), "")
+    return next((step.natural_key for step in plan if step.runs(CheckPrerequisites)), "")
 
 
 def read_cluster_uid(context: OperationContext) -> str:
@@ -102,13 +102,9 @@ def _require_names(kind: str, wanted: list[str], existing: list[str], spec_key: 
         )
 
 
-def describe_kept_namespaces(results: Mapping[str, Mapping[str, Any]]) -> list[str]:
+def describe_kept_namespaces(results: Mapping[str, Result]) -> list[str]:
     """Return why each namespace was not deleted, given the results of a run."""
-    return [
-        result["said"]
-        for step, result in results.items()
-        if step.endswith("-namespace") and result.get("left")
-    ]
+    return [result.message for result in results.values() if result.read_as(NamespaceResult).is_kept]
 
 
 SYSTEM = System("workloads", operations=(CheckPrerequisites,))

@@ -62,7 +62,7 @@ def test_resources_are_created_once_despite_read_lag(
             )
         with account.acquire_runner() as (journal, context):
             aws = context.connections.aws
-            key = journal.read_results(plan.run)["aws/disk-key"]["id"]
+            key = journal.read_results(plan.run)["aws/disk-key"].resource_id
             keys.create_alias(aws, "alias/another", key)
             assert keys.find_key(aws, "alias/another") is not None
             assert parameters.write(aws, "/lease", "held", 0)

@@ -61,7 +61,7 @@ def plan_resize(target, monkeypatch):
         monkeypatch.setattr(planner, "_compare_and_check", compare_with_cluster)
         monkeypatch.setattr(planner, "can_reach_aws", lambda _: False)
         monkeypatch.setattr(planner, "read_completed_steps", lambda _: frozenset({CLUSTER_RUNS_STEP_ID}))
-        monkeypatch.setattr(ObservedState, "drain_obstacles", {})
+        monkeypatch.setattr(ObservedState, "drain_blockers", {})
         monkeypatch.setattr(compute, "get_architecture", lambda _, name: "arm64" if "g." in name else "amd64")
         monkeypatch.setattr(compute, "list_instance_store_sizes", lambda _, name: [10**12] * ("d." in name))
         instances = [machine.name for machine in cluster.machines if machine.instance_type]

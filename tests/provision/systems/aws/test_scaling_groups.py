@@ -20,7 +20,7 @@ from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.systems.aws import verification
 from meshlab.provision.systems.aws.scaling import AutoScalingGroup
 from meshlab.provision.systems.aws.steps import add_instance_removal_steps
-from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.outcome import Result, StepFailed
 from meshlab.review.quorum import check_etcd_in_scaling_group
 from support.clock import until
 from support.provision.aws_account import EmulatedAccount, instant
@@ -202,7 +202,7 @@ def test_group_step_survives_crash_at_any_request(instant: EmulatedAccount, clus
         )
         with instant.acquire_runner() as (journal, _):
             for other in (candidate.id for candidate in plan if candidate.id != step):
-                journal.add(plan.run, other, RecordKind.ADOPTED, data=results[other])
+                journal.add(plan.run, other, RecordKind.ADOPTED, data=results[other].to_stored())
         first = execute_with_hook(instant, plan, make_crash_hook(call_count))
         assert instant.execute(plan) is Outcome.DONE, instant.last_run_message
         return first is not None
@@ -213,7 +213,7 @@ def test_group_step_survives_crash_at_any_request(instant: EmulatedAccount, clus
         terminate(instant, get_instances_by_group(instant)[GROUP][0])
         crash_and_resume(base, "aws/master-1", 1000)
         alive = get_instances_by_group(instant)
-        results["aws/master-1"] = {"id": alive[GROUP][0]}
+        results["aws/master-1"] = Result(resource_id=alive[GROUP][0])
         replaced = crash_and_resume(base, STEP, call_count)
         assert get_group_members(instant) == {GROUP: alive[GROUP]}
         removed = crash_and_resume(removal, f"remove/{STEP}", call_count)

@@ -366,7 +366,7 @@ def test_the_next_turn_waits_for_a_new_block(api, start, is_frozen):
     pod["status"]["phase"] = "Running"
     run = start(with_settings(UPGRADE, "chains/head-ethereum-0", settle_s=0.0))
     if not is_frozen:
-        assert run.perform("chains/head-ethereum-0")
+        assert run.perform("chains/head-ethereum-0").to_stored()
         return
     api.frozen.add(POD)
     with fails(api, "retry"):

@@ -24,7 +24,7 @@ def plan():
 
 def test_the_survivor_restarts_with_a_stated_outage(plan):
     declared = plan[SURVIVOR].declaration
-    assert declared.outage.seconds > 0 and declared.replica_guard.spares == ()
+    assert declared.replica.outage.seconds > 0 and declared.replica.guard.spares == ()
     assert not [step for step in plan.ancestors(SURVIVOR) if step.startswith("chains/")]
 
 
@@ -32,7 +32,7 @@ def test_the_absent_replica_keeps_its_data_and_is_updated_last(plan):
     assert (
         plan[ABSENT].settings["manifest"]["spec"]["template"]["spec"]["containers"][0]["image"] == NEW_IMAGE
     )
-    assert plan[ABSENT].declaration.completes_on_return and not plan.losses
+    assert plan[ABSENT].read_operation().machine_is_down and not plan.losses
     assert "chains/head-ethereum-0" in plan.ancestors(ABSENT)
     assert set(plan.descendants(ABSENT)) == {"chains/ethereum-1"}
 
@@ -40,7 +40,7 @@ def test_the_absent_replica_keeps_its_data_and_is_updated_last(plan):
 def test_an_unready_replica_on_a_running_machine_still_holds_the_rollout_back():
     plan = plan_upgrade(BASE, down_machines=())
     assert "chains/head-ethereum-1" in plan.ancestors(SURVIVOR)
-    assert plan[SURVIVOR].declaration.outage.seconds == 0
+    assert plan[SURVIVOR].declaration.replica.outage.seconds == 0
 
 
 def test_no_two_pods_are_replaced_at_once_even_if_both_are_unready():
@@ -51,8 +51,8 @@ def test_no_two_pods_are_replaced_at_once_even_if_both_are_unready():
 
 def test_two_survivors_take_turns_without_an_outage():
     three = BASE.update("ethereum", machines=["worker-2", "worker-5", "worker-3"], replicas=3)
-    turns = [step.declaration for step in plan_upgrade(three) if step.declaration.outage]
-    assert [(turn.outage.seconds, turn.replica_guard.needed) for turn in turns] == [(0, 1), (0, 1)]
+    turns = [step.declaration for step in plan_upgrade(three) if step.declaration.replica.outage]
+    assert [(turn.replica.outage.seconds, turn.replica.guard.needed) for turn in turns] == [(0, 1), (0, 1)]
 
 
 def test_an_absent_replica_is_no_copy_for_a_survivor_that_prunes():

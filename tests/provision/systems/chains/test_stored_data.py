@@ -211,7 +211,7 @@ def test_an_unready_replica_takes_another_folder_with_consent(build):
 def test_data_that_a_client_restores_needs_consent_but_keeps_a_copy(build, chain, edit):
     plan = plan_chains(build(chain, edit).topology, deploy(ONLY[chain].topology))
     assert set(plan.last_copies) == {f"chains/data-{chain}-0-0", f"chains/data-{chain}-1-0"}
-    assert plan[f"kubernetes/{chain}-0-statefulset"].declaration.replica_guard.copies == (f"{chain}-1",)
+    assert plan[f"kubernetes/{chain}-0-statefulset"].declaration.replica.guard.copies == (f"{chain}-1",)
 
 
 def split(cluster, chain, **fields):
@@ -234,7 +234,7 @@ def test_a_pruned_node_is_no_copy_of_a_complete_one(build, chain, complete, prun
     running = deploy(cluster.topology)
     resync = plan_resync(cluster, running, cluster[chain].machines[0])
     assert f"{chain}:last-copy" in resync.last_copies
-    assert bool(resync.steps[0].declaration.replica_guard.spares) == is_spare
+    assert bool(resync.steps[0].declaration.replica.guard.spares) == is_spare
     assert f"{chain}:last-copy" in plan_chains(cluster.remove(chain).topology, running).last_copies
     assert "other:last-copy" not in plan_resync(cluster, running, cluster["other"].machines[0]).last_copies
 

@@ -79,13 +79,14 @@ def test_wait_that_failed_in_an_earlier_run_is_not_satisfied_by_one_probe(target
     wait = make_operation("talos.components", address="a", kubelet=False)
     step = replace(wait.step, intent="check")
     answers = chain(
-        [Found({"containers": ["crashing"]}), Absent()], repeat(Found({"containers": ["stable"]}))
+        [Found.with_details(containers=["crashing"]), Absent()],
+        repeat(Found.with_details(containers=["stable"])),
     )
     monkeypatch.setattr(type(wait), "check", lambda *_: next(answers))
     monkeypatch.setattr("meshlab.provision.systems.kubernetes.restarts.iter_static_pods", lambda *_: ())
     with open_context(target, "lab") as context, Lease(Workspace.ensure(target, "lab")) as journal:
         journal.add("earlier", step.id, RecordKind.INTENT)
-        assert settle(step, context.with_changes(journal=journal)) == {"containers": ["stable"]}
+        assert settle(step, context.with_changes(journal=journal)).details == {"containers": ["stable"]}
 
 
 @pytest.mark.long
@@ -94,7 +95,7 @@ def test_ready_instances_do_not_count_until_they_have_restarted(tmp_path):
         master = site.boot("master-1")
         assert site.run(site.plan("talos/etcd-voters")) is Outcome.DONE, site.text
         wait = make_operation("talos.components", address=master.hardware.address, kubelet=True)
-        containers = wait.perform(context)["containers"]
+        containers = wait.perform(context).details["containers"]
 
         for patch in (
             "machine: {kubelet: {extraArgs: {v: '2'}}}",
@@ -107,7 +108,9 @@ def test_ready_instances_do_not_count_until_they_have_restarted(tmp_path):
             assert master.ready and isinstance(wait.probe(context), Absent)
             site.wait(release(master._restart_lock))
             until(lambda: isinstance(wait.probe(context), Found), "the restart")
-        assert len(containers) == 3 and set(containers).isdisjoint(wait.perform(context)["containers"])
+        assert len(containers) == 3 and set(containers).isdisjoint(
+            wait.perform(context).details["containers"]
+        )
 
 
 async def configure(machine, patch):

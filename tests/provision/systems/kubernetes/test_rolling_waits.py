@@ -24,7 +24,7 @@ from meshlab.provision.systems.chains import operations
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.readiness import SKIP_LABEL
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found, StepFailed, Unreachable
+from meshlab.provision.systems.outcome import Absent, Found, Result, StepFailed, Unreachable
 from support.workload_clusters import make_rack
 
 BASELINE_STEP = "kubernetes/workloads-before-worker-1"
@@ -96,7 +96,7 @@ class FakeCluster:
     def perform(self, step):
         """Keep only what the journal would, as for a resumed run."""
         result = create_operation(self.plan[step]).perform(self.context)
-        self.context.results[step] = json.loads(json.dumps(result))
+        self.context.results[step] = Result.from_stored(json.loads(json.dumps(result.to_stored())))
         return result
 
     def reboot(self, before, after):
@@ -229,7 +229,7 @@ def test_the_skip_label_applies_to_one_boot(fake):
     with pytest.raises(StepFailed, match=f"worker-1 {SKIP_LABEL}=new"):
         fake.perform(RECOVERY_STEP)
     labels[SKIP_LABEL] = "new"
-    assert fake.perform(RECOVERY_STEP)["skipped"] == ["Deployment/default/web"]
+    assert fake.perform(RECOVERY_STEP).details["skipped"] == ["Deployment/default/web"]
 
 
 @pytest.mark.parametrize(
@@ -252,7 +252,7 @@ def test_machine_and_node_must_be_ready_in_this_boot(fake, stage, ready, nodes, 
 def test_a_node_of_another_name_is_found_by_address(fake, cluster):
     fake.objects["nodes"] = [make_node("old", name="talos-x7", address=cluster.machine("worker-1").address)]
     fake.objects["pods"] = [make_pod("a", node="talos-x7")]
-    assert fake.perform(BASELINE_STEP)["baseline"]["ready"] == {"Deployment/default/web": 1}
+    assert fake.perform(BASELINE_STEP).baseline["ready"] == {"Deployment/default/web": 1}
 
 
 def test_with_etcd_full_only_a_single_reboot_finishes(fake, cluster, target):
@@ -260,8 +260,8 @@ def test_with_etcd_full_only_a_single_reboot_finishes(fake, cluster, target):
     with pytest.raises(StepFailed, match="NOSPACE"):
         fake.probe("talos/ready-master-1")
     fake.plan = plan_reboot(cluster, target, ["master-1"])
-    assert fake.perform("talos/ready-master-1")["unverified"]
-    assert fake.perform("kubernetes/workloads-after-master-1")["unverified"]
+    assert fake.perform("talos/ready-master-1").unverified
+    assert fake.perform("kubernetes/workloads-after-master-1").unverified
 
 
 def test_each_rolling_plan_waits_between_ordinary_workers(target, monkeypatch):

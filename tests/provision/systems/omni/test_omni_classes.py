@@ -62,7 +62,7 @@ def test_worker_joins_by_class_and_keeps_foreign_labels(
         assert (
             site.worker.config.get_value("machine.nodeLabels") == step.settings["nodes"]["worker-1"]["labels"]
         )
-        assert create_operation(step).probe(context) == Found({"cluster": "hybrid"})
+        assert create_operation(step).probe(context) == Found.with_details(cluster="hybrid")
         assert create_operation(step).find_unmet_preconditions(context) == ()
         (reason,) = create_operation(
             make_omni_cluster_step(cluster, target, "master-1", "worker-1")

@@ -154,7 +154,7 @@ def test_talos_is_installed_on_the_disk_in_the_spec(site: BareMetalSite, version
     assert [machine.disk.device for machine in machines] == ["sda", "sda"]
     with open_context(site.target, "lab") as context:
         with_results = context.with_changes(results=context.journal.read_results(plan.run))
-        assert create_operation(plan["omni/cluster"]).probe(with_results) == Found({"cluster": "lab"})
+        assert create_operation(plan["omni/cluster"]).probe(with_results) == Found.with_details(cluster="lab")
 
 
 def test_disk_selection_is_fixed_before_allocation(site: BareMetalSite) -> None:
@@ -337,7 +337,9 @@ def test_an_unsupported_omni_version_is_a_warning(site: BareMetalSite, version: 
     site.omni.set_version(version)
     warnings: list[str] = []
     with open_context(site.target, "lab", warnings.append) as context:
-        assert create_operation(site.plan()["omni/account"]).probe(context) == Found({"version": version})
+        assert create_operation(site.plan()["omni/account"]).probe(context) == Found.with_details(
+            version=version
+        )
     assert (run_checks(site)["version.omni"], version in str(warnings)) == (status, status == "unknown")
 
 

@@ -35,6 +35,7 @@ from meshlab.provision.systems.omni.rendering import ClusterTemplate
 from meshlab.provision.systems.omni.upgrading import UpgradeTracker
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
+from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault import omni_upgrade
 from support.message_values import extract_absent_values
@@ -90,14 +91,14 @@ def test_a_worker_is_upgraded_only_in_its_turn(tmp_path: Path, target: Target, c
             assert locks.awaiting_upgrade == {site.worker.hardware.uuid}
             ready = OmniClusterReady(joined_by={"worker-1": "joined"})
             ready.step = plan["omni/account"]
-            results = {"joined": {"uuid": site.worker.hardware.uuid}}
+            results = {"joined": MachineResult(uuid=site.worker.hardware.uuid)}
             result = await call(
                 run_in_context,
                 site,
                 target,
                 lambda context: ready.perform(context.with_changes(results=results)),
             )
-            assert "worker-1 locked" in result["said"]
+            assert "worker-1 locked" in result.message
             await call(run_in_context, site, target, turn.perform)
             assert site.worker.talos_version == NEWER["talos"]
             assert await call(run_in_context, site, target, read_locks) == OmniLocks()
@@ -226,7 +227,7 @@ def test_upgrade_result_records_downtime(target: Target, cluster: Topology) -> N
     )
     assert isinstance(tracker.poll(make_context(rebooting, "v1.13.9", 1)), Absent)
     done = tracker.poll(make_context(running, "v1.13.10", 2))
-    assert done == Found({"machines": 1, "away": {"master-1": [20.0, 30.0]}})
+    assert done == Found.with_details(machines=1, away={"master-1": [20.0, 30.0]})
 
 
 @pytest.mark.long
@@ -293,7 +294,7 @@ def test_vault_pods_are_unsealed_during_upgrade(
     ]
     sealed = {"vault-1"}
     unsealed = []
-    probes = iter((Absent("one"), Absent("two"), Found({"machines": 6})))
+    probes = iter((Absent("one"), Absent("two"), Found.with_details(machines=6)))
 
     class Client:
         def __init__(self, pod: str) -> None:
@@ -327,7 +328,7 @@ def test_vault_pods_are_unsealed_during_upgrade(
     monkeypatch.setattr(omni_upgrade.keys, "list_unseal_shares", lambda _: [["a key"]])
     with open_context(target, "reference") as context:
         monkeypatch.setattr(type(context.connections), "vault", lambda _, pod, *more: Client(pod))
-        assert create_operation(step).perform(context) == {"unsealed": ["vault-1", "vault-2"]}
+        assert create_operation(step).perform(context).details == {"unsealed": ["vault-1", "vault-2"]}
     assert unsealed == ["vault-1", "vault-2"]
 
 

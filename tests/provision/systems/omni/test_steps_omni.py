@@ -38,6 +38,7 @@ from meshlab.provision.state.connections import TALOSCONFIG
 from meshlab.provision.state.records import RecordKind
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
+from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.session import open_context
 from support.message_values import extract_values
 from support.provision.omni_classes import make_omni_cluster_step
@@ -78,7 +79,9 @@ def test_unavailable_version_and_missing_disk_fail_early(tmp_path: Path, target:
 
             rack = {"address": site.worker.hardware.address, "made_by": []}
             join_step = with_settings(plan["omni/worker-1-joined"], disk="/dev/nvme0n1", **rack)
-            assert create_operation(join_step).probe(context) == Found({"uuid": site.worker.hardware.uuid})
+            assert create_operation(join_step).probe(context) == Found(
+                MachineResult(uuid=site.worker.hardware.uuid)
+            )
             other = with_settings(join_step, disk="/dev/sdz")
             with pytest.raises(StepFailed, match=r"no disk /dev/sdz .* disks: /dev/"):
                 create_operation(other).probe(context)
@@ -149,7 +152,7 @@ def test_ready_status_without_machines_is_not_running(tmp_path: Path, target: Ta
         assert not site.client.get(types.CLUSTER_STATUS, "hybrid").spec.machines.total
         with open_context(omni_target, "hybrid") as context:
             with_results = context.with_changes(
-                results={"omni/worker-1-joined": {"uuid": site.worker.hardware.uuid}}
+                results={"omni/worker-1-joined": MachineResult(uuid=site.worker.hardware.uuid)}
             )
             running = with_settings(plan["omni/running"], joined_by={"worker-1": "omni/worker-1-joined"})
             assert isinstance(create_operation(running).probe(with_results), Absent)
@@ -196,7 +199,7 @@ def test_lost_machine_removal_waits_for_teardown(tmp_path: Path, target: Target,
         address = site.worker.hardware.address
         with open_context(omni_target, "reference") as context:
             result = create_operation(with_settings(step, address=address)).undo(context)
-        assert result == {"machines": [uuid]}
+        assert result.details == {"machines": [uuid]}
         assert site.client.find(types.CLUSTER_MACHINE_STATUS, uuid) is None
 
     async def run() -> None:
@@ -305,7 +308,7 @@ def test_terminated_instance_is_stale_though_connected(
         context.ownership.record(["i-ours"])
         assert create_operation(step).probe(context) == Absent()
         terminated.add("i-ours")
-        assert create_operation(step).probe(context) == Found({"machines": ["ours"]})
+        assert create_operation(step).probe(context) == Found.with_details(machines=["ours"])
 
 
 def test_join_ignores_other_clusters_machine(
@@ -329,8 +332,8 @@ def test_join_ignores_other_clusters_machine(
             return create_operation(step).probe(context)
 
     assert isinstance(probe_with("theirs"), Absent)
-    assert probe_with("theirs", "") == Found({"uuid": "free"})
-    assert probe_with("theirs", "hybrid") == Found({"uuid": "hybrid"})
+    assert probe_with("theirs", "") == Found(MachineResult(uuid="free"))
+    assert probe_with("theirs", "hybrid") == Found(MachineResult(uuid="hybrid"))
 
 
 def test_disk_encryption_reaches_the_template(cluster: Topology, target: Target) -> None:

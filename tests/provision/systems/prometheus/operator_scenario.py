@@ -78,7 +78,7 @@ class Lab:
             operation.perform(context)
         assert self.plan()[0] == []
         result = check.perform(context)
-        assert result["holds"]
+        assert result.passed
         rows = {row["claim"]: row for row in verify.list_checks(result)}
         return notices, SimpleNamespace(selected=rows[SELECTED], loaded=rows[LOADED], scraped=rows[SCRAPED])
 

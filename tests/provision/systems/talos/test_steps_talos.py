@@ -27,7 +27,8 @@ from meshlab.provision.state.connections import TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.state.records import RecordKind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found, StepFailed, Unreachable
+from meshlab.provision.systems.outcome import Absent, Found, Result, StepFailed, Unreachable
+from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.calls import get_peer_hosts
 from support.clock import WAIT_TIMEOUT_S
@@ -109,9 +110,9 @@ def test_talos_1_12_accepts_its_config(tmp_path: Path, cluster: Topology, target
                 context.secret_store.put(TALOS_SECRETS, shared_bundle().to_yaml())
                 context.secret_store.put(TALOSCONFIG, site.talosconfig.to_yaml())
                 result = await wait_for_probe(wait_step, context, Found)
-                assert result == Found({"version": "v1.12.11", "configured": False})
+                assert result == Found(MachineResult(configured=False, details={"version": "v1.12.11"}))
                 await call(create_operation(config).perform, context)
-                assert await wait_for_probe(config, context, Found) == Found({"configured": True})
+                assert await wait_for_probe(config, context, Found) == Found(MachineResult(configured=True))
             assert machine.config is not None and not machine.config.get_documents("KubeSpanConfig")
 
     asyncio.run(scenario())
@@ -204,7 +205,7 @@ def test_unrecorded_reboot_is_detected_by_boot_id(
         result = await call(create_operation(reboot_step).perform, journaling)
         assert site.site.machines["master-2"].boots == 2
         probe = await call(create_operation(reboot_step).probe, context)
-        assert probe == Found({"boot_id": result["boot_id"]})
+        assert probe == Found.with_details(boot_id=result.details["boot_id"])
 
     run_on_control_plane(tmp_path, target, config_step, scenario)
 
@@ -219,7 +220,7 @@ def test_talosconfig_is_renewed_before_expiry(cluster: Topology, target: Target)
         assert isinstance(result, Found) and result.reason.startswith("certificate expires on 2")
         assert result.differs[0].lines()[1] == "+ certificate: renewed"
         renewal.perform(context)
-        assert renewal.probe(context) == Found({"kept": TALOSCONFIG})
+        assert renewal.probe(context) == Found(Result(stored_secret=TALOSCONFIG))
 
 
 def test_peer_hosts_include_ipv6() -> None:

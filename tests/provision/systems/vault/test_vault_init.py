@@ -74,7 +74,7 @@ def test_seal_mismatch_is_reported_early(
         create_operation(changed).probe(on_vault)
 
     def refuse_connection(pod: str) -> None:
-        raise StepFailed(f"{pod} is down", "retry", silent=True)
+        raise StepFailed(f"{pod} is down", "retry", unresponsive=True)
 
     stopped = on_vault.with_changes(connections=SimpleNamespace(vault=refuse_connection))
     with pytest.raises(StepFailed, match="shamir seal, but the spec has `seal: awskms`"):

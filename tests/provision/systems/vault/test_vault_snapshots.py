@@ -56,19 +56,19 @@ def test_legacy_marker_is_read_from_cubbyhole(on_vault: OperationContext) -> Non
             client.write("cubbyhole/meshlab", {"copy": "vault-of-before"})
 
     retry_on_leader(write_legacy_marker)
-    assert perform_operation(on_vault, "vault.known", copy="vault-of-before")["holds"]
+    assert perform_operation(on_vault, "vault.known", copy="vault-of-before").passed
 
 
 def test_snapshot_is_restored_and_verified(on_vault: OperationContext, vault_servers: VaultSite) -> None:
     write_secret(on_vault, "one")
-    snapshot = perform_operation(on_vault, "vault.save")["copy"]
+    snapshot = perform_operation(on_vault, "vault.save").name
     write_secret(on_vault, "two")
 
     perform_operation(on_vault, "vault.restore", copy=snapshot)
     unseal_all(on_vault, vault_servers)
 
-    assert perform_operation(on_vault, "vault.known", copy=snapshot)["holds"]
-    assert not perform_operation(on_vault, "vault.known", copy="vault-of-another-time")["holds"]
+    assert perform_operation(on_vault, "vault.known", copy=snapshot).passed
+    assert not perform_operation(on_vault, "vault.known", copy="vault-of-another-time").passed
     assert read_secret(on_vault) == "one"
 
 
@@ -90,7 +90,7 @@ def test_restore_plan_lists_losses_and_needs_keys(
                 client.enable_engine("kv", "old", version="1")
 
     retry_on_leader(mount_unversioned_engine)
-    snapshot = perform_operation(on_vault, "vault.save")["copy"]
+    snapshot = perform_operation(on_vault, "vault.save").name
     taken_at = int(time.time())  # snapshot times have one-second resolution
     until(lambda: int(time.time()) > taken_at)
     write_secret(on_vault, "two")
@@ -121,7 +121,7 @@ def test_restore_reverts_to_earlier_keys(
     on_vault: OperationContext, vault_servers: VaultSite, tmp_path: Path
 ) -> None:
     write_secret(on_vault, "before the keys changed")
-    snapshot = perform_operation(on_vault, "vault.save")["copy"]
+    snapshot = perform_operation(on_vault, "vault.save").name
     before = keys.fingerprint_keys(keys.get_current_keys(on_vault.secret_store))
     perform_operation(on_vault, "vault.rekey", shares=4, threshold=3)
     write_secret(on_vault, "later")
@@ -143,7 +143,7 @@ def test_restore_to_empty_disks_survives_crash(
 ) -> None:
     write_secret(on_vault, "all that is left")
     administrator = use_administrator(on_vault, tmp_path / "admin.token")
-    snapshot = perform_operation(on_vault, "vault.save")["copy"]
+    snapshot = perform_operation(on_vault, "vault.save").name
     vault_servers.wipe()
     until(lambda: all(vault_servers.client(n).health().code == 501 for n in range(3)))
 
@@ -161,7 +161,7 @@ def test_restore_to_empty_disks_survives_crash(
     vault_servers.restart(0)
     unseal_all(on_vault, vault_servers)
 
-    assert perform_operation(administrator, "vault.known", copy=snapshot)["holds"]
+    assert perform_operation(administrator, "vault.known", copy=snapshot).passed
     assert TEMPORARY_KEYS not in on_vault.secret_store
     assert read_secret(on_vault) == "all that is left"
 
@@ -197,7 +197,7 @@ def test_pods_that_joined_the_temporary_vault_become_voters(
         policy = read_administrator_policy() + 'path "kv/data/*" { capabilities = ["read"] }'
         context = use_administrator(context, tmp_path / "admin.token", policy)
         retry_on_leader(revoke_root)
-        snapshot = perform_operation(context, "vault.save")["copy"]
+        snapshot = perform_operation(context, "vault.save").name
         valid_token = (tmp_path / "admin.token").read_text()
         (tmp_path / "admin.token").write_text("newer-than-the-snapshot")
         wipe()
@@ -225,9 +225,9 @@ def test_pods_that_joined_the_temporary_vault_become_voters(
 
         monkeypatch.undo()
         perform_operation(context, "vault.restore", copy=snapshot)  # now into a running Vault
-        assert len(perform_operation(context, "vault.restored-voters")["voters"]) == 3
+        assert len(perform_operation(context, "vault.restored-voters").details["voters"]) == 3
         result = perform_operation(context, "vault.known", copy=snapshot)
-        assert result["holds"] and "warning" not in result["said"]
+        assert result.passed and "warning" not in result.message
 
 
 @pytest.mark.nightly
@@ -249,7 +249,7 @@ def test_wiped_pod_rejoins_and_catches_up(on_vault: OperationContext, vault_serv
 
 
 def test_corrupt_snapshot_is_rejected(on_vault: OperationContext) -> None:
-    snapshot = perform_operation(on_vault, "vault.save")["copy"]
+    snapshot = perform_operation(on_vault, "vault.save").name
     text = b"".join(open_snapshot_store(on_vault).read(snapshot))
     assert verify_snapshot([text]).index > 0
     flipped = [text[:offset] + bytes([text[offset] ^ 0xFF]) + text[offset + 1 :] for offset in (9000, -6)]

@@ -126,7 +126,7 @@ def test_restore_with_an_administrators_token(
 ) -> None:
     context = use_administrator(on_vault, tmp_path / "token")
     write_secret(on_vault, "one")
-    snapshot = perform_operation(context, "vault.save")["copy"]
+    snapshot = perform_operation(context, "vault.save").name
     write_secret(on_vault, "two")
     if created == "after the snapshot":
         use_administrator(on_vault, tmp_path / "token")
@@ -135,11 +135,11 @@ def test_restore_with_an_administrators_token(
     unseal_all(on_vault, vault_servers)
     until(lambda: read_secret(on_vault) == "one")
 
-    assert len(perform_operation(context, "vault.restored-voters")["voters"]) == 3
+    assert len(perform_operation(context, "vault.restored-voters").details["voters"]) == 3
     result = perform_operation(context, "vault.known", copy=snapshot)
-    assert result["holds"] and result["said"].startswith("warning:")  # the root token is valid
+    assert result.passed and result.message.startswith("warning:")  # the root token is valid
     assert bool(find_token_problem(context, PODS)) == (created == "after the snapshot")
-    assert perform_operation(context, "vault.known")["holds"]  # as after the restore of a file
+    assert perform_operation(context, "vault.known").passed  # as after the restore of a file
 
 
 @pytest.mark.long
@@ -149,7 +149,7 @@ def test_restore_through_the_users_client(
 ) -> None:
     use_administrator(on_vault, tmp_path / "token")
     write_secret(on_vault, "one")
-    snapshot = perform_operation(on_vault, "vault.save")["copy"]
+    snapshot = perform_operation(on_vault, "vault.save").name
     write_secret(on_vault, "two")
 
     @contextmanager
@@ -169,7 +169,7 @@ def test_restore_through_the_users_client(
     perform_operation(context, "vault.restore", copy=snapshot)
     unseal_all(on_vault, vault_servers)
     until(lambda: read_secret(on_vault) == "one")
-    assert perform_operation(context, "vault.known", copy=snapshot)["holds"]
+    assert perform_operation(context, "vault.known", copy=snapshot).passed
 
 
 @pytest.mark.long
@@ -177,7 +177,7 @@ def test_export_is_private_and_works_with_vaults_own_tools(
     on_vault: OperationContext, vault_servers: VaultSite, tmp_path: Path
 ) -> None:
     write_secret(on_vault, "exported")
-    snapshot = perform_operation(on_vault, "vault.save")["copy"]
+    snapshot = perform_operation(on_vault, "vault.save").name
     write_secret(on_vault, "later")
     file = tmp_path / "vault.snap"
 
@@ -201,7 +201,7 @@ def test_export_is_private_and_works_with_vaults_own_tools(
 
 
 def test_failed_export_changes_no_file(on_vault: OperationContext, tmp_path: Path) -> None:
-    snapshot = perform_operation(on_vault, "vault.save")["copy"]
+    snapshot = perform_operation(on_vault, "vault.save").name
     export = partial(export_vault_snapshot, on_vault.target, on_vault.cluster)
     (tmp_path / "mine").write_text("mine")
     (tmp_path / "link").symlink_to("missing")

@@ -137,7 +137,7 @@ def _validate_and_add_steps(
 
 def get_recovery_arguments(plan: Plan, topology: Topology) -> tuple[tuple[str, ...], Path | None] | None:
     """Return the lost nodes and the snapshot of an etcd recovery plan; None for other plans."""
-    step = next((step for step in plan if step.operation == RestoreEtcd.name), None)
+    step = next((step for step in plan if step.runs(RestoreEtcd)), None)
     if step is None:
         return None
     restore = RestoreEtcd.from_step(step)

@@ -38,7 +38,7 @@ def plan_vault_recovery(topology: Topology, target: Target) -> Plan:
     """
 
     def matches_request(plan: Plan) -> bool:
-        return any(step.operation == WaitForVaultLeader.name for step in plan)
+        return any(step.runs(WaitForVaultLeader) for step in plan)
 
     def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         workload = builder.find_vault()
@@ -67,7 +67,7 @@ def _select_survivors(states: Mapping[str, VaultPodStatus]) -> list[str]:
 
     if leader := find_pods("leads"):
         raise CannotPlan(f"Vault has quorum ({leader[0]} is the leader); no recovery is needed")
-    if unreachable := find_pods("silent"):
+    if unreachable := find_pods("unreachable"):
         raise CannotPlan(
             f"{', '.join(unreachable)}: unreachable, and may hold the latest data. First restore or replace their nodes"
             " with `meshlab apply`"

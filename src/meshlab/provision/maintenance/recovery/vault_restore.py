@@ -91,7 +91,7 @@ def plan_restore(topology: Topology, target: Target, snapshot: Path) -> Plan:
 def get_restored_snapshot(plan: Plan) -> Path | None:
     """Return the snapshot that a plan restores, as the user specified it; None for other plans."""
     for step in plan:
-        if step.operation == RestoreVaultSnapshot.name:
+        if step.runs(RestoreVaultSnapshot):
             restore = RestoreVaultSnapshot.from_step(step)
             return Path(restore.snapshot_name or restore.file)
     return None
@@ -141,9 +141,7 @@ def _list_discarded_changes(
             raise CannotPlan(str(error)) from None
     if set(states.values()) == {"empty"}:
         return None
-    summary = ", ".join(
-        f"{pod} {'unreachable' if state == 'silent' else state}" for pod, state in states.items()
-    )
+    summary = ", ".join(f"{pod} {state}" for pod, state in states.items())
     raise CannotPlan(
         f"Vault has no leader ({summary}); a restore needs a leader or all pods empty. Unseal them with `meshlab"
         " apply`, or, if quorum is permanently lost, first run `--recover vault` without a snapshot"

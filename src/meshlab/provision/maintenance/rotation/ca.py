@@ -168,9 +168,9 @@ def _add_steps(component: CaComponent, builder: PlanBuilder, observed: ObservedS
 def get_rotated_component(plan: Plan) -> CaComponent | None:
     """Return the component whose CA a plan rotates; None for other plans."""
     for step in plan:
-        if step.operation == AdvanceCaRotation.name:
+        if step.runs(AdvanceCaRotation):
             return "talos" if AdvanceCaRotation.from_step(step).ca_name == "os" else "kubernetes"
-        if step.operation == RequestCaRotation.name:
+        if step.runs(RequestCaRotation):
             return "talos" if RequestCaRotation.from_step(step).component == "talos" else "kubernetes"
     return None
 

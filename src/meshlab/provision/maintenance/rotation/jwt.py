@@ -50,7 +50,7 @@ def plan_jwt_rotation(topology: Topology, target: Target) -> Plan:
 
 
 def is_jwt_rotation_plan(plan: Plan) -> bool:
-    return any(step.operation == RotateJwt.name for step in plan)
+    return any(step.runs(RotateJwt) for step in plan)
 
 
 def _add_steps(builder: PlanBuilder, observed: ObservedState) -> None:

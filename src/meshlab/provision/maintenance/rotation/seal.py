@@ -123,10 +123,7 @@ def plan_reseal(topology: Topology, target: Target) -> Plan:
 
 def get_target_seal(plan: Plan) -> str:
     """Return the seal that a plan migrates to; empty for other plans."""
-    for step in plan:
-        if step.operation == RelabelKeyShares.name:
-            return step.declaration.seal
-    return ""
+    return next((operation.seal for operation in RelabelKeyShares.find_in(plan)), "")
 
 
 def _read_pod_state(observed: ObservedState, name: str) -> PodSealState:
@@ -143,7 +140,7 @@ def _read_pod_state(observed: ObservedState, name: str) -> PodSealState:
             )
         )
     except StepFailed as error:
-        return replace(pod, reachable=not error.silent)
+        return replace(pod, reachable=not error.unresponsive)
 
 
 def add_migration_steps(

@@ -68,7 +68,7 @@ def _add_rekey_steps(builder: PlanBuilder, pods: list[str], threshold: int, shar
 def get_rekey_shares(plan: Plan) -> str:
     """Return the ``THRESHOLD/SHARES`` of a rekey plan; empty for other plans."""
     for step in plan:
-        if step.operation == Rekey.name:
+        if step.runs(Rekey):
             rekey = Rekey.from_step(step)
             return f"{rekey.threshold}/{rekey.shares}"
     return ""

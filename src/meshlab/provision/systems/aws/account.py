@@ -1,8 +1,7 @@
 """Keep a cluster in one AWS account and region: anywhere else, all of its resources appear to be deleted."""
 
 import re
-from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from meshlab.live.target import Target
 from meshlab.model import Topology
@@ -11,6 +10,7 @@ from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems.aws.calls import translate_aws_errors
 from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.results import AccountResult
 
 PREFLIGHT_STEP_ID = "aws/preflight"
 _IMAGE_REGION_PATTERN = re.compile(r"-([a-z]{2}(?:-[a-z]+)+-\d+)-\w+$")
@@ -24,10 +24,10 @@ class AwsLocation(NamedTuple):
     region: str
 
     @classmethod
-    def from_preflight(cls, result: Mapping[str, Any]) -> AwsLocation:
+    def from_preflight(cls, result: AccountResult) -> AwsLocation:
         """Read a preflight result. Older journals have the region only in the AMI's name."""
-        match = _IMAGE_REGION_PATTERN.search(result.get("image_name", ""))
-        return cls(result["account"], result.get("region") or (match[1] if match else ""))
+        match = _IMAGE_REGION_PATTERN.search(result.image_name)
+        return cls(result.account, result.region or (match[1] if match else ""))
 
     @classmethod
     def from_caller(cls, context: OperationContext) -> AwsLocation:
@@ -57,7 +57,7 @@ def read_recorded_locations(journal: Journal) -> set[AwsLocation]:
             continue
         if row.step == PREFLIGHT_STEP_ID:
             if "account" in row.data:
-                location_by_run[row.run] = AwsLocation.from_preflight(row.data)
+                location_by_run[row.run] = AwsLocation.from_preflight(AccountResult.from_stored(row.data))
         elif row.kind in (*COMPLETION_KINDS, RecordKind.INTENT):
             creating_steps.add((row.run, row.step))
             if arn := _KEY_ARN_PATTERN.match(str(row.data.get("arn", ""))):

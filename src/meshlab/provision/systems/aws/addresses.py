@@ -24,6 +24,7 @@ from meshlab.provision.systems.aws.terraform import (
 )
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.results import AwsResult
 from meshlab.review.endpoint_host import find_own_dns_name
 
 if TYPE_CHECKING:
@@ -107,7 +108,7 @@ class ElasticAddress(AwsOperation):
 
     def probe(self, context: OperationContext) -> Probe:
         outcome = super().probe(context)
-        current_ip = context.get_result_value(self._instance_step_id, "public_ip")
+        current_ip = context.get_result(self._instance_step_id).read_as(AwsResult).public_ip
         if isinstance(outcome, Absent) and current_ip and self.step.intent != "remove":
             return Absent(
                 f"replaces public IP {current_ip}; cross-site tunnels drop until peers learn the new IP"
@@ -115,10 +116,10 @@ class ElasticAddress(AwsOperation):
         return outcome
 
     def describe(self, resource: Any) -> Result:
-        return {"id": resource.id, "public_ip": resource.public_ip}
+        return AwsResult(resource_id=resource.id, public_ip=resource.public_ip)
 
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
-        instance_id = context.get_result_value(self._instance_step_id, "id")
+        instance_id = context.find_resource_id(self._instance_step_id)
         if (
             not resource.instance
             or self._instance_step_id in context.absent
@@ -134,7 +135,7 @@ class ElasticAddress(AwsOperation):
         resource = self.find(context) or self.keep_unless_fenced(
             allocate_address(aws, self.build_tags(context)), context
         )
-        associate_address(aws, resource.id, context.require_result(self._instance_step_id)["id"])
+        associate_address(aws, resource.id, context.require_result(self._instance_step_id).resource_id)
         return self.describe(resource)
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
@@ -223,13 +224,13 @@ class EndpointZone(AwsOperation):
             return outcome
         with translate_aws_errors(self.step.title):
             foreign_zone_id = self._find_foreign_zone(context)
-        return Found({"of_others": foreign_zone_id}) if foreign_zone_id else outcome
+        return Found.with_details(of_others=foreign_zone_id) if foreign_zone_id else outcome
 
     def _find_foreign_zone(self, context: OperationContext) -> str:
         from meshlab.live.aws import dns
 
         aws = context.connections.aws
-        vpc = context.get_result_value("aws/vpc", "id")
+        vpc = context.find_resource_id("aws/vpc")
         same_name_ids = (zone.id for zone in dns.list_private_zones(aws) if zone.name == self.dns_name)
         return next((zone for zone in same_name_ids if vpc in dns.list_zone_vpcs(aws, zone)), "")
 
@@ -238,7 +239,7 @@ class EndpointZone(AwsOperation):
 
         self._require_name(resource.name)
         aws = context.connections.aws
-        vpc = context.get_result_value("aws/vpc", "id")
+        vpc = context.find_resource_id("aws/vpc")
         if "aws/vpc" in context.absent or (vpc and vpc not in dns.list_zone_vpcs(aws, resource.id)):
             yield FieldDiff(
                 "VPC", None, vpc or "cluster VPC", "the DNS zone is not associated with the cluster VPC"
@@ -273,7 +274,7 @@ class EndpointZone(AwsOperation):
         from meshlab.live.aws import dns
 
         resource = self.find(context)
-        vpc = context.require_result("aws/vpc")["id"]
+        vpc = context.require_result("aws/vpc").resource_id
         if resource is None:
             comment = get_zone_marker(context) + _OWNER_SEPARATOR + context.ownership.owner_id()
             resource = dns.create_zone(aws, self.dns_name, vpc, comment, token=context.token)
@@ -340,14 +341,14 @@ class RemoveFromEndpoint(EndpointZone):
     def probe(self, context: OperationContext) -> Probe:
         with translate_aws_errors(self.step.title):
             zone = self.find(context)
-            return Found({}, tuple(self._diff_a_record(zone, context.connections.aws)) if zone else ())
+            return Found(differs=tuple(self._diff_a_record(zone, context.connections.aws)) if zone else ())
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         from meshlab.live.aws import dns
 
         if zone := self.find(context):
             dns.set_apex_addresses(aws, zone, self.addresses)
-        return {}
+        return Result()
 
 
 OPERATIONS = (ElasticAddress, EndpointZone, RemoveFromEndpoint)

@@ -21,7 +21,7 @@ import time
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
 from meshlab.base.units import humanize_duration
@@ -96,10 +96,10 @@ def translate_aws_errors(activity: str) -> Iterator[None]:
         token_spent = error.kind in (ErrorKind.TOKEN_SPENT, ErrorKind.CAPACITY)
         if error.code in CREDENTIAL_ERROR_MESSAGES:
             # Treat this as unreachable, so that planning can continue and report what it could not inspect.
-            raise StepFailed(CREDENTIAL_ERROR_MESSAGES[error.code], "stop", silent=True) from None
+            raise StepFailed(CREDENTIAL_ERROR_MESSAGES[error.code], "stop", unresponsive=True) from None
         unreachable = error.kind in (ErrorKind.UNREACHABLE, ErrorKind.THROTTLED)
         raise StepFailed(
-            f"{activity}: {error}", reaction, error.request_id, spent=token_spent, silent=unreachable
+            f"{activity}: {error}", reaction, error.request_id, spent=token_spent, unresponsive=unreachable
         ) from None
 
 
@@ -400,7 +400,7 @@ class AwsOperation(AwsStep):
         with translate_aws_errors(self.step.title):
             expect_recent_resources(context)
             result = self.create_or_update(context, context.connections.aws)
-        return result | {"request_id": context.connections.pop_request_ids()}
+        return replace(result, request_id=context.connections.pop_request_ids())
 
     def _probe_for_removal(self, context: OperationContext) -> Probe:
         resources = self.find_all(context)
@@ -432,7 +432,7 @@ class AwsOperation(AwsStep):
             with translate_aws_errors(self.step.title):
                 removed = self._remove_when_free(context)
             if removed or started_at >= deadline:
-                return {"request_id": context.connections.pop_request_ids()}
+                return Result(request_id=context.connections.pop_request_ids())
             context.report_progress(_INTERRUPTED_MESSAGE)
             self._wait(context, timeouts.poll)
 
@@ -504,7 +504,7 @@ class AwsOperation(AwsStep):
         return new_resource
 
     def describe(self, resource: Any) -> Result:
-        return {"id": resource.id}
+        return Result(resource_id=resource.id)
 
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
         """Yield the fields in which the resource differs from the plan."""

@@ -19,7 +19,7 @@ from meshlab.provision.systems.aws.calls import (
     translate_aws_errors,
 )
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Found, Probe, StepFailed
+from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
 
 if TYPE_CHECKING:
     from meshlab.live.aws.objects import RouteTable, Subnet
@@ -146,7 +146,7 @@ class ExistingResource(AwsWaitOperation):
         with translate_aws_errors(self.step.title):
             if read(context.connections.aws, self.kind, self.id) is None:
                 raise StepFailed(f"{self.id} does not exist in this account and region: correct the spec")
-        return Found({"id": self.id, "existing": True})
+        return Found(Result(resource_id=self.id, details={"existing": True}))
 
 
 @dataclass(kw_only=True)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, fields, replace
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from meshlab.model import Machine, Topology
-from meshlab.provision.plan.declaration import Declaration
+from meshlab.provision.plan.declaration import Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.settings import setting
@@ -44,6 +44,7 @@ from meshlab.provision.systems.aws.volume import VOLUME_LABELS, RootVolume, buil
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.results import AwsResult
 
 if TYPE_CHECKING:
     from meshlab.live.aws.session import AwsSession
@@ -113,6 +114,7 @@ class Ec2Instance(AwsOperation):
     """
 
     name = "aws.instance"
+    traits = Trait.LAUNCHES_MACHINE
     kind = "instance"
     repeatable = True
     read_actions = ("ec2:DescribeInstances", "ec2:DescribeInstanceAttribute", "ec2:DescribeVolumes")
@@ -194,12 +196,11 @@ class Ec2Instance(AwsOperation):
         return [resource for resource in super().find_all(context) if resource.state != "shutting-down"]
 
     def describe(self, resource: Any) -> Result:
-        return {
-            "id": resource.id,
-            "zone": resource.zone,
-            "private_ip": resource.private_ip,
-            "public_ip": resource.public_ip,
-        }
+        return AwsResult(
+            resource_id=resource.id,
+            public_ip=resource.public_ip,
+            details={"zone": resource.zone, "private_ip": resource.private_ip},
+        )
 
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
         from meshlab.live.aws.compute import is_protected
@@ -302,8 +303,8 @@ class Ec2Instance(AwsOperation):
         instance = run_instance(
             aws,
             token=context.token,
-            template=context.require_result("aws/launch-template")["id"],
-            subnet=context.require_result(self.subnet_step)["id"],
+            template=context.require_result("aws/launch-template").resource_id,
+            subnet=context.require_result(self.subnet_step).resource_id,
             private_ip=self.address,
             tags=self.build_tags(context) | {MACHINE_TAG: self.machine},
             user_data=join_config,
@@ -430,6 +431,7 @@ class InstanceType(Ec2Instance):
     """The type of an existing instance, which is stopped for the change."""
 
     name = "aws.instance-type"
+    disruption = Disruption(reboots=True)
     traits = Trait.NONE
     marks_resources = False
     create_actions = ()
@@ -447,7 +449,7 @@ class InstanceType(Ec2Instance):
         return ""
 
     def declare(self) -> Declaration:
-        return replace(super().declare(), reboots=True, restarts=(self.machine,))
+        return replace(super().declare(), restarts=(self.machine,))
 
     def estimate_cost(self, topology: Topology) -> Cost:
         """The instance's own step carries the cost."""
@@ -482,14 +484,14 @@ class InstancesRunning(AwsWaitOperation):
     def check(self, context: OperationContext) -> Probe:
         from meshlab.live.aws.compute import get_instance
 
-        addresses: Result = {}
+        addresses = {}
         with translate_aws_errors(self.step.title):
             expect_recent_resources(context)
             instances_by_id = {
                 resource.id: resource for resource in find_cluster_resources(context, Ec2Instance.kind)
             }
         for step in self.instance_steps:
-            instance_id = context.require_result(step)["id"]
+            instance_id = context.require_result(step).resource_id
             with translate_aws_errors(self.step.title):
                 current = instances_by_id.get(instance_id) or get_instance(
                     context.connections.aws, instance_id
@@ -506,7 +508,7 @@ class InstancesRunning(AwsWaitOperation):
                 "public": current.public_ip,
                 "zone": current.zone,
             }
-        return Found({"instances": addresses})
+        return Found.with_details(instances=addresses)
 
 
 OPERATIONS = (Ec2Instance, InstanceType, InstancesRunning)

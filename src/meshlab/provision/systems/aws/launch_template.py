@@ -22,6 +22,7 @@ from meshlab.provision.systems.aws.terraform import (
 from meshlab.provision.systems.aws.volume import VOLUME_LABELS, RootVolume
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Result
+from meshlab.provision.systems.results import AccountResult, AwsResult
 
 if TYPE_CHECKING:
     from meshlab.live.aws.compute import LaunchSpec
@@ -52,7 +53,9 @@ _TEMPLATE_LABELS = {
 
 def get_disk_key_arn(step: Step, context: OperationContext) -> str | None:
     """Return the KMS key for a step's volumes; None for older plans without one."""
-    return str(context.require_result(DISK_KEY_STEP_ID)["arn"]) if DISK_KEY_STEP_ID in step.needs else None
+    if DISK_KEY_STEP_ID not in step.needs:
+        return None
+    return context.require_result(DISK_KEY_STEP_ID).read_as(AwsResult).arn
 
 
 @dataclass(kw_only=True)
@@ -85,18 +88,18 @@ class LaunchTemplate(AwsOperation):
         return "launch template"
 
     def describe(self, resource: Any) -> Result:
-        return {"id": resource.id, "version": resource.version}
+        return Result(resource_id=resource.id, details={"version": resource.version})
 
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
         """Compare the template's fields. A missing AMI or security group is reported by its own step."""
         from meshlab.live.aws.compute import get_template_data
 
-        image = context.get_result_value("aws/preflight", "image")
-        group = context.get_result_value("aws/security-group", "id")
+        image = context.get_result("aws/preflight").read_as(AccountResult).image
+        group = context.find_resource_id("aws/security-group")
         key = (
             "the cluster's KMS key"
             if DISK_KEY_STEP_ID in context.absent
-            else context.get_result_value(DISK_KEY_STEP_ID, "arn")
+            else context.get_result(DISK_KEY_STEP_ID).read_as(AwsResult).arn or None
         )
         desired = self._build_launch_spec(image, group, key).to_template_data()
         unknown = [name for name, value in (("ImageId", image), ("SecurityGroupIds", group)) if not value]
@@ -124,15 +127,15 @@ class LaunchTemplate(AwsOperation):
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         from meshlab.live.aws.compute import create_launch_template, renew_launch_template
 
-        image = context.require_result("aws/preflight")["image"]
-        group = context.require_result("aws/security-group")["id"]
+        image = context.require_result("aws/preflight").read_as(AccountResult).image
+        group = context.require_result("aws/security-group").resource_id
         spec = self._build_launch_spec(image, group, get_disk_key_arn(self.step, context))
         tags = self.build_tags(context)
         resource = self.find(context)
         if resource is None:
             return self.describe(create_launch_template(aws, tags["Name"], spec, tags, token=context.token))
         version = renew_launch_template(aws, resource.id, spec, token=context.token)
-        return self.describe(resource) | {"version": version}
+        return Result(resource_id=resource.id, details={"version": version})
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
         from meshlab.live.aws.compute import delete_launch_template

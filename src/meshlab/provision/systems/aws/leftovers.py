@@ -1,8 +1,7 @@
 """The check that a destroy has left nothing on AWS."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
-from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.aws.addresses import find_cluster_zones
 from meshlab.provision.systems.aws.calls import (
@@ -56,9 +55,6 @@ class CheckNoLeftovers(AwsWaitOperation):
     kept_key_alias: str = setting(key="kept", default="")
     remains: tuple[str, ...] = ()
 
-    def declare(self) -> Declaration:
-        return replace(super().declare(), remains=self.remains)
-
     def check(self, context: OperationContext) -> Probe:
         from meshlab.live.aws import keys
         from meshlab.live.aws.sweep import find_existing_ids, find_leftovers
@@ -97,14 +93,10 @@ class CheckNoLeftovers(AwsWaitOperation):
             text = f"{untagged_ids}: created for this cluster but no longer tagged {CLUSTER_TAG}; delete manually"
             return self.fail_if_persistent(context, StepFailed(text, "needs-you"))
         message = "no AWS resource with the cluster's tag or in its journal remains"
-        # `holds` means that the check passed, and `said` is the step's message.
-        result: Result = {
-            "holds": True,
-            "said": f"{message}, except KMS key {retained_key.arn}" if retained_key else message,
-        }
-        if self.remains:
-            result["remains"] = list(self.remains)
-        return Found(result)
+        if retained_key:
+            message += f", except KMS key {retained_key.arn}"
+        details = {"remains": list(self.remains)} if self.remains else {}
+        return Found(Result(passed=True, message=message, details=details))
 
 
 OPERATIONS = (CheckNoLeftovers,)

@@ -113,7 +113,7 @@ class VpcDns(AwsOperation):
         return []  # it takes the VPC's id from the step that checked it
 
     def probe(self, context: OperationContext) -> Probe:
-        vpc = context.require_result("aws/vpc")["id"]
+        vpc = context.require_result("aws/vpc").resource_id
         aws = context.connections.aws
         with translate_aws_errors(self.step.title):
             expect_recent_resources(context)
@@ -125,14 +125,14 @@ class VpcDns(AwsOperation):
                 response = aws.call("ec2", "describe_vpc_attribute", VpcId=vpc, Attribute=attribute)
                 if not response[name]["Value"]:
                     disabled.append(FieldDiff(name, current=False, desired=True))
-        return Found({"vpc": vpc}, tuple(disabled))
+        return Found(Result(details={"vpc": vpc}), tuple(disabled))
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         from meshlab.live.aws.network import enable_vpc_dns
 
-        vpc = context.require_result("aws/vpc")["id"]
+        vpc = context.require_result("aws/vpc").resource_id
         enable_vpc_dns(aws, vpc)
-        return {"vpc": vpc}
+        return Result(details={"vpc": vpc})
 
     def add_terraform_blocks(self, config: TerraformConfig) -> None:
         """Add nothing: the VPC's own block has both attributes."""
@@ -161,7 +161,7 @@ class SubnetOperation(AwsOperation):
         return f"subnet {self.cidr} in {self.zone}"
 
     def describe(self, resource: Any) -> Result:
-        return {"id": resource.id, "zone": resource.zone, "cidr": resource.cidr}
+        return Result(resource_id=resource.id, details={"zone": resource.zone, "cidr": resource.cidr})
 
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
         current = replace(self, zone=resource.zone, cidr=resource.cidr, assigns_public_ips=resource.public)
@@ -185,7 +185,7 @@ class SubnetOperation(AwsOperation):
 
         resource = self.find(context)
         if resource is None:
-            vpc = context.require_result("aws/vpc")["id"]
+            vpc = context.require_result("aws/vpc").resource_id
             resource = create_subnet(aws, vpc, self.zone, self.cidr, self.build_tags(context))
         set_public_addresses(aws, resource.id, self.assigns_public_ips)
         return self.describe(resource)
@@ -221,7 +221,7 @@ class InternetGatewayOperation(AwsOperation):
         return "internet gateway"
 
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
-        vpc = context.get_result_value("aws/vpc", "id")
+        vpc = context.find_resource_id("aws/vpc")
         if vpc and resource.vpc != vpc:
             yield FieldDiff("attached VPC", resource.vpc or None, vpc)
 
@@ -232,7 +232,7 @@ class InternetGatewayOperation(AwsOperation):
             create_internet_gateway(aws, self.build_tags(context)), context
         )
         if not resource.vpc:
-            attach_internet_gateway(aws, resource.id, context.require_result("aws/vpc")["id"])
+            attach_internet_gateway(aws, resource.id, context.require_result("aws/vpc").resource_id)
         return self.describe(resource)
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
@@ -265,13 +265,13 @@ class RouteTableOperation(AwsOperation):
         return "route table"
 
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
-        gateway = context.get_result_value("aws/gateway", "id")
+        gateway = context.find_resource_id("aws/gateway")
         default = dict(resource.routes).get("0.0.0.0/0")
         if gateway is None or default != gateway:
             yield FieldDiff("default route", default, gateway or "the cluster's internet gateway")
         associated = {subnet for _, subnet in resource.associations}
         unassociated = [
-            name for name in self.subnet_steps if context.get_result_value(name, "id") not in associated
+            name for name in self.subnet_steps if context.find_resource_id(name) not in associated
         ]
         if unassociated:
             count = len(unassociated)
@@ -282,17 +282,17 @@ class RouteTableOperation(AwsOperation):
             )
 
     def _get_subnet_ids(self, context: OperationContext) -> set[str]:
-        return {context.get_result_value(step, "id") for step in self.subnet_steps} - {None}
+        return {context.find_resource_id(step) for step in self.subnet_steps} - {None}
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         from meshlab.live.aws.network import associate_route_table, create_route, create_route_table
 
         resource = self.find(context)
         if resource is None:
-            vpc = context.require_result("aws/vpc")["id"]
+            vpc = context.require_result("aws/vpc").resource_id
             resource = create_route_table(aws, vpc, self.build_tags(context), token=context.token)
         if "0.0.0.0/0" not in {destination for destination, _ in resource.routes}:
-            create_route(aws, resource.id, "0.0.0.0/0", context.require_result("aws/gateway")["id"])
+            create_route(aws, resource.id, "0.0.0.0/0", context.require_result("aws/gateway").resource_id)
         for subnet in sorted(self._get_subnet_ids(context) - {subnet for _, subnet in resource.associations}):
             associate_route_table(aws, resource.id, subnet)
         return self.describe(resource)

@@ -39,6 +39,7 @@ from meshlab.provision.systems.aws.terraform import (
 )
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Found, Probe, StepFailed
+from meshlab.provision.systems.results import AccountResult
 
 if TYPE_CHECKING:
     from meshlab.live.aws.objects import Image
@@ -67,10 +68,10 @@ def run_aws_checks(context: OperationContext, builder: PlanBuilder) -> Iterator[
 
     Yields nothing without EC2 machines, and only ``aws.identity`` if that does not pass.
     """
-    steps = {step.operation: step for step in builder.steps}
-    if AwsPreflight.name not in steps:
+    preflights = AwsPreflight.find_in(builder.steps)
+    if not preflights:
         return
-    account = _AccountChecks(context, AwsPreflight.from_step(steps[AwsPreflight.name]))
+    account = _AccountChecks(context, preflights[-1])
     try:
         identity = account.identity
         require_same_account(context)
@@ -88,8 +89,8 @@ def run_aws_checks(context: OperationContext, builder: PlanBuilder) -> Iterator[
             yield CheckResult("aws.identity", "fail" if is_conclusive else "unknown", str(error), fix)
         return
     yield CheckResult("aws.identity", "pass", f"{identity.arn} in {account.aws.region}")
-    group = SecurityGroupOperation.from_step(steps[SecurityGroupOperation.name])
-    template = LaunchTemplate.from_step(steps[LaunchTemplate.name])
+    group = SecurityGroupOperation.find_in(builder.steps)[-1]
+    template = LaunchTemplate.find_in(builder.steps)[-1]
     checks = account.list_checks() | {
         "aws.quota.rules": partial(account.check_rule_quota, group),
         "aws.rights": partial(account.check_plan_permissions, template),
@@ -177,8 +178,8 @@ class AwsPreflight(AwsWaitOperation):
             results = [check() for check in account.list_checks().values()]
         if failed := [f"{result.detail} ({result.fix})" for result in results if result.status == "fail"]:
             raise StepFailed(f"AWS account {account_id}: {'; '.join(failed)}")
-        image = {"image": account.ami.id, "image_name": account.ami.name}
-        return Found({"account": account_id, "region": account.aws.region, **image})
+        region, image = account.aws.region, account.ami
+        return Found(AccountResult(account=account_id, region=region, image=image.id, image_name=image.name))
 
     def add_terraform_blocks(self, config: TerraformConfig) -> None:
         """Add the provider, the query for the AMI that this step would resolve, and its check of the zone ids."""

@@ -190,7 +190,7 @@ class AutoScalingGroup(AwsOperation):
             yield FieldDiff(
                 "active processes", active, None, f"scaling processes are not suspended: {active}"
             )
-        instance = context.get_result_value(f"aws/{self.machine}", "id")
+        instance = context.find_resource_id(f"aws/{self.machine}")
         if list(resource.members) != [instance]:
             yield FieldDiff("instances", ", ".join(resource.members) or None, instance or self.machine)
         if (size := f"{resource.min_size}/{resource.desired_capacity}/{resource.max_size}") != "0/1/1":
@@ -199,13 +199,13 @@ class AutoScalingGroup(AwsOperation):
             ("launch template", resource.template, TEMPLATE_STEP_ID),
             ("subnet", resource.subnets, self.subnet_step),
         ):
-            if actual != (expected_id := context.get_result_value(step, "id")):
+            if actual != (expected_id := context.find_resource_id(step)):
                 yield FieldDiff(label, actual or None, expected_id or step)
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         name = self.group_name
         steps = (f"aws/{self.machine}", TEMPLATE_STEP_ID, self.subnet_step)
-        instance, template, subnet = (context.require_result(step)["id"] for step in steps)
+        instance, template, subnet = (context.require_result(step).resource_id for step in steps)
         attempts = context.journal.read_step_history(self.step.id) if context.journal else []
         # The last record is this attempt's intent. The one before it shows whether an earlier attempt finished.
         if len(attempts) > 1 and attempts[-2].kind not in COMPLETION_KINDS:
@@ -240,7 +240,7 @@ class AutoScalingGroup(AwsOperation):
                 ),
                 f"{instance} is not attached yet",
             )
-        return {"id": name}
+        return Result(resource_id=name)
 
     @contextmanager
     def _suspend_afterwards(self, aws: AwsSession) -> Iterator[None]:
@@ -255,7 +255,9 @@ class AutoScalingGroup(AwsOperation):
                 ignore_not_found(lambda: scaling.suspend(aws, name))
             except AwsError:
                 text = f"{error}; the Launch process of {name} may stay active until the run is resumed"
-                raise StepFailed(text, error.reaction, error.request_id, silent=error.silent) from None
+                raise StepFailed(
+                    text, error.reaction, error.request_id, unresponsive=error.unresponsive
+                ) from None
             raise
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:

@@ -67,7 +67,7 @@ class SecurityGroupOperation(AwsOperation):
         resource = self.find(context)
         tags = self.build_tags(context)
         if resource is None:
-            vpc = context.require_result("aws/vpc")["id"]
+            vpc = context.require_result("aws/vpc").resource_id
             group = network.create_security_group(aws, vpc, tags["Name"], self.description, tags)
             ingress, egress = set[PeerRule](), flatten_rules([ALLOW_ALL_EGRESS])
         else:
@@ -82,7 +82,7 @@ class SecurityGroupOperation(AwsOperation):
             network.authorize_egress(aws, group, rule)
         for rule in _iter_extra_rules(egress, self.egress):
             network.revoke_egress(aws, group, rule)
-        return {"id": group}
+        return Result(resource_id=group)
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
         from meshlab.live.aws.network import delete_security_group

@@ -460,7 +460,7 @@ _CREATION_VERB_PATTERN = re.compile("|".join(_REMOVAL_VERBS))
 def _add_removal_step(builder: PlanBuilder, step: Step, duration: StepDuration, *prerequisites: str) -> str:
     effects = tuple(Effect(effect.component, after=State.DOWN) for effect in step.effects)
     reason = "Permanently removes this AWS resource, after those that depend on it."
-    if step.operation == Ec2Instance.name:
+    if step.runs(Ec2Instance):
         reason = "Destroys the instance and all data on its disks, including any etcd and Vault data."
     caution = ""
     if step.id in _DATA_ENCRYPTED_BY_KEY:

@@ -160,22 +160,22 @@ class ArchiveCheck:
     stateful_set: dict[str, Any] | None
 
 
-def require_planned_archive(step: Step, context: OperationContext) -> None:
+def require_planned_archive(step: Step, context: OperationContext, check: ArchiveCheck) -> None:
     """Call `require_archive` for a step that has an `ArchiveCheck`."""
-    if not step.declaration.checks_archive:
-        return
-    if replica := read_chains(context, with_files=True).get(step.declaration.replica):
-        require_archive(step, context, find_deployed_archive(replica, step.declaration.next_stateful_set))
+    if replica := read_chains(context, with_files=True).get(step.declaration.replica.name):
+        require_archive(step, context, find_deployed_archive(replica, check.stateful_set), is_resync=True)
 
 
-def require_archive(step: Step, context: OperationContext, archive: ReplicaArchive | None) -> None:
+def require_archive(
+    step: Step, context: OperationContext, archive: ReplicaArchive | None, *, is_resync: bool = False
+) -> None:
     """Raise `StepFailed` unless the archive is usable now, or it cannot be checked and the approval waives that."""
     if archive is None or not context.target.real:
         return
     remote = archive.inspect()
     if defect := archive.find_defect(remote):
         # Only a resync takes the archive from the spec. After a wipe, the replica has its deployed one.
-        advice = "Then repeat the command" if step.declaration.checks_archive else "Apply that change first"
+        advice = "Then repeat the command" if is_resync else "Apply that change first"
         raise StepFailed(f"{step.title}: the data was not erased, because {defect}. {advice}", "needs-you")
     if remote.error and not (context.journal and archive.waiver in context.journal.approved_wipes()):
         raise StepFailed(f"{step.title}: {archive.describe_unchecked(remote)}", "needs-you")

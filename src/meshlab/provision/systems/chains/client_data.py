@@ -33,7 +33,7 @@ class ClientData:
         return "!", "-name", PurePosixPath(self.kept.data_path).name
 
 
-def find_obstacle(deployed: DeployedReplica, desired: ChainReplica, client: ChainClient) -> str:
+def find_blocker(deployed: DeployedReplica, desired: ChainReplica, client: ChainClient) -> str:
     """Return why erasing the data of only the `client` would leave a replica unusable; empty if it would not."""
     old = compose(deployed.role, deployed.programs)
     if old.programs != deployed.programs:

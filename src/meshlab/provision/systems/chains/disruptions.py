@@ -25,6 +25,7 @@ from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.step import Step
+from meshlab.provision.plan.traits import Trait
 from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.chains import dry_run
 from meshlab.provision.systems.chains.archives import ArchiveCheck, require_planned_archive
@@ -64,7 +65,7 @@ def wait_for_spares(
 ) -> None:
     """Wait until the operation's `replica` can be spared. Its Service can always spare one that is not Ready."""
     declaration = operation.step.declaration
-    guard = declaration.replica_guard
+    guard = declaration.replica.guard
     gives_up_data = guard.last_copy in _list_approved_wipes(context)
     if gives_up_data and guard.copies != ():
         return  # The operator has given up on the replicas that the plan counted on.
@@ -72,7 +73,7 @@ def wait_for_spares(
 
     def check() -> Probe:
         chains = read_chains(context)
-        replica = chains.get(declaration.replica)
+        replica = chains.get(declaration.replica.name)
         spares = guard.spares if even_if_unready or (replica and replica.is_ready) else ()
         copies = guard.copies or ()
         following = fresh_blocks.poll(item for item in chains.replicas if item.name in (*spares, *copies))
@@ -99,7 +100,7 @@ def _list_approved_wipes(context: OperationContext) -> frozenset[str]:
 
 def _require_consent(step: Step, context: OperationContext) -> None:
     """Raise `StepFailed` unless the approval names the data that a step erases, and its last copy if it is that."""
-    names, guard = set(step.declaration.erases), step.declaration.replica_guard
+    names, guard = set(step.declaration.erases), step.declaration.replica.guard
     copies = guard.spares if guard.copies is None else guard.copies
     if guard.last_copy and not copies:
         names.add(guard.last_copy)
@@ -125,10 +126,11 @@ def _require_capacity(step: Step, context: OperationContext, stateful_set: Mappi
             )
 
 
-def _require_replacement(step: Step, context: OperationContext) -> None:
+def _require_replacement(step: Step, context: OperationContext, safeguards: Safeguards) -> None:
     """Raise `StepFailed` if the replica that a resync erases could not start again."""
-    require_planned_archive(step, context)
-    manifests = step.declaration.replacements
+    if safeguards.archive is not None:
+        require_planned_archive(step, context, safeguards.archive)
+    manifests = safeguards.replacements
     if not manifests:  # The replica is removed, or the plan is from an earlier release.
         return
     for manifest in manifests:
@@ -136,7 +138,7 @@ def _require_replacement(step: Step, context: OperationContext) -> None:
             _require_capacity(step, context, manifest)
     with translate_kubernetes_errors(step.title):
         live = context.connections.kubernetes.get(
-            "apps/v1", "StatefulSet", step.declaration.replica, NAMESPACE
+            "apps/v1", "StatefulSet", step.declaration.replica.name, NAMESPACE
         )
     dry_run.require_accepted(step, context, manifests, live)
 
@@ -200,15 +202,14 @@ class ApplyReplica(ApplyManifest):
     """
 
     name = "chains.replica"
+    traits = Trait.APPLIES_REPLICA
 
     pruned_claims: tuple[str, ...] | None = setting(key="erases", default=None)
     machine_is_down: bool = False
     resync_subject: str = setting(key="resync", default="")
 
     def declare(self) -> Declaration:
-        return replace(
-            super().declare(), erases=self.pruned_claims or (), completes_on_return=self.machine_is_down
-        )
+        return replace(super().declare(), erases=self.pruned_claims or ())
 
     def permissions(self) -> set[Permission]:
         dry_runs = dry_run.list_permissions(()) if self.step.declaration.erases else set()
@@ -258,7 +259,7 @@ class ApplyReplica(ApplyManifest):
         This precedes the apply, whose wait for the controller would give the kubelet time to make the pod Ready again.
         """
         pod = self._find_pod(context)
-        has_spares = self.step.declaration.replica_guard.needed > 0
+        has_spares = self.step.declaration.replica.guard.needed > 0
         if pod and has_spares and is_serving(pod) and not has_stop_delay(pod):
             leave_service(context, pod)
             self._delete_pod(context, pod)
@@ -300,12 +301,12 @@ class LabelReplica(Operation):
         with translate_kubernetes_errors(self.step.title):
             pod = context.connections.kubernetes.read(self._pod)
         desired = {"metadata": {"labels": self.labels}}
-        return Found({}, tuple(diff_manifest(desired, {"metadata": pod["metadata"]}))) if pod else Found()
+        return Found(differs=tuple(diff_manifest(desired, {"metadata": pod["metadata"]}))) if pod else Found()
 
     def perform(self, context: OperationContext) -> Result:
         with translate_kubernetes_errors(self.step.title):
             context.connections.kubernetes.merge(self._pod, {"metadata": {"labels": self.labels}})
-        return {}
+        return Result()
 
 
 @dataclass(kw_only=True)
@@ -324,13 +325,7 @@ class _SafeguardedOperation(Operation):
         return (self.machine,)
 
     def declare(self) -> Declaration:
-        archive = self.safeguards.archive
-        return replace(
-            declare_replica(super().declare(), self.replica, self.safeguards.guard, self.outage),
-            checks_archive=archive is not None,
-            next_stateful_set=archive.stateful_set if archive else None,
-            replacements=self.safeguards.replacements,
-        )
+        return declare_replica(super().declare(), self.replica, self.safeguards.guard, self.outage)
 
     def permissions(self) -> set[Permission]:
         replacements = self.safeguards.replacements
@@ -357,6 +352,7 @@ class ScaleReplica(_SafeguardedOperation):
     """
 
     name = "chains.scale"
+    traits = Trait.SCALES_REPLICA
     destroys = Destroys.POD_SCRATCH
 
     resync_subject: str = setting(key="resync", default="")
@@ -376,14 +372,14 @@ class ScaleReplica(_SafeguardedOperation):
         if self.count:
             return Found() if replica and replica.is_started else Absent()
         if replica and (replica.is_started or replica.pod):
-            return Found({}, (FieldDiff("spec.replicas", 1, 0, f"{replica.name} has not stopped yet"),))
+            return Found(differs=(FieldDiff("spec.replicas", 1, 0, f"{replica.name} has not stopped yet"),))
         return Found()
 
     def perform(self, context: OperationContext) -> Result:
         api, count = context.connections.kubernetes, self.count
         if not count:
             wait_for_spares(self, context)
-            _require_replacement(self.step, context)
+            _require_replacement(self.step, context, self.safeguards)
         with translate_kubernetes_errors(self.step.title):
             api.merge(self._reference, {"spec": {"replicas": count}})
             if not count and self._leaves_dead_machine(context):
@@ -422,24 +418,24 @@ class EraseVolumes(_SafeguardedOperation, PodWatchingOperation):
         return bool(pod["metadata"]["name"] == self.pod["metadata"]["name"])
 
     def probe(self, context: OperationContext) -> Probe:
-        return Found({}, (FieldDiff("files", "chain data", None, "the volumes are emptied"),))
+        return Found(differs=(FieldDiff("files", "chain data", None, "the volumes are emptied"),))
 
     def perform(self, context: OperationContext) -> Result:
         _require_consent(self.step, context)
         wait_for_spares(self, context, even_if_unready=True)
         if self._leaves_dead_machine(context):
-            return {"said": f"{self.machine} is not Ready, so the files stay on its disk"}
+            return Result(message=f"{self.machine} is not Ready, so the files stay on its disk")
         timeouts = context.target.timeouts
         self._delete_pod(context)  # One that an earlier attempt left proves nothing about the data now.
         _wait(self, context, lambda: self._check_unused(context), timeouts.pods_running)
-        _require_replacement(self.step, context)
+        _require_replacement(self.step, context, self.safeguards)
         with translate_kubernetes_errors(self.step.title):
             context.connections.kubernetes.apply(self.pod)
         try:
             _wait(self, context, lambda: self._check_finished(context), timeouts.replicas_healthy)
         finally:
             self._delete_pod(context)
-        return {}
+        return Result()
 
     def _delete_pod(self, context: OperationContext) -> None:
         with translate_kubernetes_errors(self.step.title):

@@ -1,7 +1,7 @@
 """Ask the API server whether it accepts what replaces a replica, before that replica's data is erased.
 
 A dry run passes through validation and admission, and stores nothing. Acceptance of a StatefulSet is not enough,
-because most admission policies judge only its pod. So that pod is submitted too, as the controller would create it.
+because most admission policies evaluate only its pod. So that pod is submitted too, as the controller would create it.
 """
 
 from __future__ import annotations

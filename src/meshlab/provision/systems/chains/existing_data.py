@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from meshlab.model.chains.replicas import ChainReplica
 from meshlab.model.profiles.deployment import ChainClient
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
-from meshlab.provision.systems.chains.client_data import ClientData, find_obstacle
+from meshlab.provision.systems.chains.client_data import ClientData, find_blocker
 from meshlab.provision.systems.chains.data_changes import LayoutChange, list_layout_changes
 from meshlab.provision.systems.chains.deployed import get_deployed
 from meshlab.provision.systems.chains.running import DeployedReplica
@@ -56,7 +56,7 @@ def _find_only_new_client(replica: ChainReplica, deployed: DeployedReplica) -> C
     if not new or len(clients) == 1:
         return None
     client = new[0]
-    return None if find_obstacle(deployed, replica, client) else client
+    return None if find_blocker(deployed, replica, client) else client
 
 
 def format_resync_subject(replica: ChainReplica, deployed: DeployedReplica) -> str:

@@ -87,9 +87,9 @@ def require_safe_stops(plan: Plan, builder: PlanBuilder, context: OperationConte
 def _stops(step: Step, replica: ChainReplica, deployed: DeployedReplica | None) -> bool:
     """Return whether a step stops a replica's pod, drains its machine or restarts that."""
     declaration = step.declaration
-    if declaration.replica != replica.name:
-        drained = declaration.machines if declaration.drains else ()
+    if declaration.replica.name != replica.name:
+        drained = declaration.machines if declaration.disruption.drains else ()
         return replica.machine in (*declaration.restarts, *drained)
-    if step.operation == ApplyReplica.name and deployed:
+    if step.runs(ApplyReplica) and deployed:
         return changes_pod(ApplyReplica.from_step(step).manifest, deployed)
-    return step.operation != LabelReplica.name
+    return not step.runs(LabelReplica)

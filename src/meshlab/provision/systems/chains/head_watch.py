@@ -119,7 +119,7 @@ def wait_for_following(context: OperationContext, role: str, machines: Collectio
         following = fresh_blocks.poll(ready)
         if ready and not following:
             return Absent(f"waiting for a new block on {join_names(sorted(machines), 'or')}")
-        return Found({"machines": [item.machine for item in ready if item.name in following]})
+        return Found.with_details(machines=[item.machine for item in ready if item.name in following])
 
     timeout_s = context.target.timeouts.replicas_healthy
     return set(context.wait_until(check, timeout_s, f"checking the copies of {role}")["machines"])

@@ -48,7 +48,7 @@ class RotateJwt(Operation):
         former = [*(earlier.reveal_text().split() if earlier else ()), fingerprint_jwt(store)]
         new_secret = Secret(secrets.token_hex(32), name="Ethereum engine JWT secret")
         store.update({JWT: new_secret, FORMER_JWTS: Secret(" ".join(former), name=FORMER_JWTS)})
-        return {}
+        return Result()
 
 
 @dataclass(kw_only=True)

@@ -59,11 +59,11 @@ def plan_services(builder: PlanBuilder) -> list[PlannedService]:
     planned: list[PlannedService] = []
     for members in matched:
         service = members.service
-        has_rivals = any(other.role == service.role and other is not service for other in services)
+        shares_role = any(other.role == service.role and other is not service for other in services)
         taken = [
             other.labels.get(SERVICE_LABEL, "") for other in planned if other.service.role == service.role
         ]
-        labels = _choose_labels(deployed, members, taken, has_rivals=has_rivals)
+        labels = _choose_labels(deployed, members, taken, shares_role=shares_role)
         planned.append(replace(members, labels=labels))
     return planned
 
@@ -202,11 +202,11 @@ def _find_successor(
 
 
 def _choose_labels(
-    deployed: DeployedChains, planned: PlannedService, taken: Collection[str], *, has_rivals: bool
+    deployed: DeployedChains, planned: PlannedService, taken: Collection[str], *, shares_role: bool
 ) -> dict[str, str]:
     """Return the labels that a Service's selector has besides the role.
 
-    `has_rivals` means that the spec has another Service of the same role. `taken` are the values of `SERVICE_LABEL`
+    `shares_role` means that the spec has another Service of the same role. `taken` are the values of `SERVICE_LABEL`
     that such Services have so far.
     """
     service, workload = planned.service, planned.service.main.name
@@ -226,7 +226,7 @@ def _choose_labels(
     workload_suffices = (
         len(service.workloads) == 1 and workload_selects_members and not workload_selects_outsiders
     )
-    role_suffices = not (has_rivals or outsiders)
+    role_suffices = not (shares_role or outsiders)
     has_service_label = any(SERVICE_LABEL in item.labels for item in planned.existing)
 
     labels = {}

@@ -24,11 +24,12 @@ from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOp
 from meshlab.provision.systems.kubernetes.waits import get_pod_phase, list_pod_machines
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission
+from meshlab.provision.systems.results import ReadinessResult
 from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 
 _PROGRESS_INTERVAL_POLLS = 12
 """Each progress message is a journal row, so a wait of weeks reports only once a minute."""
-_DOWNLOADING = "downloading"
+_DOWNLOADING = Result(message="downloading")
 
 
 @dataclass(kw_only=True)
@@ -83,13 +84,12 @@ class WaitForChainRpc(PodWatchingOperation, WaitOperation):
         return {replica.pod_name: replica.machine} if replica and replica.is_started else {}
 
     def check(self, context: OperationContext) -> Probe:
-        # `said` is the step's result message.
         if not (placement := self._find_placement(context)):
-            return Found({"said": "not awaited: the machine runs no such replica yet"})
-        baseline = context.get_result_value(self.baseline_step, "baseline") or {}
+            return Found(Result(message="not awaited: the machine runs no such replica yet"))
+        baseline = context.get_result(self.baseline_step).read_as(ReadinessResult).baseline
         workloads = {f"StatefulSet/{NAMESPACE}/{pod.removesuffix('-0')}" for pod in placement}
         if baseline and workloads <= set(baseline["degraded"]):
-            return Found({"said": "not awaited: the chain node was not Ready before the reboot"})
+            return Found(Result(message="not awaited: the chain node was not Ready before the reboot"))
         with translate_kubernetes_errors(self.step.title):
             problems = list(
                 filter(None, find_pod_problems(context.connections.kubernetes, placement).values())
@@ -99,7 +99,7 @@ class WaitForChainRpc(PodWatchingOperation, WaitOperation):
             if any("Pending" in problem for problem in problems)
             else ""
         )
-        return Absent("; ".join(problems), hint) if problems else Found({"places": placement})
+        return Absent("; ".join(problems), hint) if problems else Found.with_details(places=placement)
 
     def perform(self, context: OperationContext) -> Result:
         if not self.rollback:
@@ -135,7 +135,7 @@ class WaitForChainRpc(PodWatchingOperation, WaitOperation):
             probe = check()
             with suppress(LiveError):
                 if not isinstance(probe, Found) and self._find_download(context):
-                    return Found({_DOWNLOADING: True})
+                    return Found(_DOWNLOADING)
             return probe
 
         return super().wait_until(context, check_or_find_download, deadline_s)
@@ -148,7 +148,7 @@ class WaitForChainRpc(PodWatchingOperation, WaitOperation):
         return None
 
     def _wait_through_downloads(self, context: OperationContext) -> Result:
-        while _DOWNLOADING in (result := self._wait(context)):
+        while (result := self._wait(context)) is _DOWNLOADING:
             self._follow_download(context)
         return result
 
@@ -214,7 +214,7 @@ class WaitForChainHead(WaitForChainRpc):
                 return Absent(probe.reason)
             head = read_head(context.connections.kubernetes, role, replica.pod_name)
             if watch.record(head, now, is_ready=replica.is_settled):
-                return Found({"said": watch.describe()})
+                return Found(Result(message=watch.describe()))
             if now >= report_at:
                 status = Absent(watch.describe())
                 report_at = now + _PROGRESS_INTERVAL_POLLS * timeouts.poll

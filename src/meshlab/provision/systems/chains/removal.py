@@ -145,7 +145,7 @@ def _add_volume_removals(
 def _add_shared_removals(builder: PlanBuilder, replica: DeployedReplica, *prerequisites: str) -> list[str]:
     """Delete a replica's own Secret, and with a chain's last replica the objects that all of them use."""
     role = replica.role
-    stopped = {step.declaration.replica for step in builder.steps if step.operation == ScaleReplica.name}
+    stopped = {step.declaration.replica.name for step in builder.steps if step.runs(ScaleReplica)}
     owned = {item.name for item in get_deployed(builder).replicas if item.role == role and item.is_owned}
     is_in_spec = any(chain.role == role and chain.machines for chain in builder.list_chain_workloads())
     is_last = owned <= stopped and not is_in_spec

@@ -43,7 +43,7 @@ def describe_first_syncs(plan: Plan, topology: Topology) -> list[str]:
             "initContainers" in edit.path for edit in plan.edits.get(step.id, ())
         ):
             notes.append(
-                f"{step.declaration.replica} uses `initial-data` only if it has no data; to replace its data, run"
+                f"{step.declaration.replica.name} uses `initial-data` only if it has no data; to replace its data, run"
                 f" `meshlab apply SPEC --resync {workload.name}@{step.declaration.machine}` afterwards"
             )
     return list(dict.fromkeys(notes))

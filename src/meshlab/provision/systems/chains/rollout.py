@@ -254,7 +254,7 @@ def add_files_step(builder: PlanBuilder, replica: ChainReplica, *prerequisites: 
 
 def applies_replica(step: Step) -> bool:
     """Return whether a step applies the StatefulSet of a chain replica."""
-    return bool(step.declaration.replica) and find_manifest(step) is not None
+    return bool(step.declaration.replica.name) and find_manifest(step) is not None
 
 
 def get_replica_and_workload(step: Step) -> tuple[str, str]:
@@ -268,7 +268,7 @@ def stops_serving_replica(step: Step) -> bool:
 
     That includes labelling a pod, because a drain would replace it with one that its Service does not select.
     """
-    return bool(step.declaration.outage) or step.operation in (ScaleReplica.name, LabelReplica.name)
+    return bool(step.declaration.replica.outage) or step.runs(ScaleReplica, LabelReplica)
 
 
 def _plan_download(builder: PlanBuilder, change: ReplicaChange) -> tuple[ArchiveRestore | None, str]:

@@ -221,7 +221,7 @@ def add_chain_secret_steps(builder: PlanBuilder, role: str, name: str, prerequis
     )
     # Replicas that share a Secret share its step. Two steps would race to generate it.
     for existing in builder.steps:
-        if existing.operation == operation.name and existing.read_operation() == operation:
+        if existing.runs(type(operation)) and existing.read_operation() == operation:
             return [existing.id]
     step = builder.add(
         f"kubernetes/{name}-{secret.volume}",

@@ -69,7 +69,7 @@ def _add_local_volume(
     return add_apply_step(builder, f"{name}-volume", manifest, reason, *prerequisites)
 
 
-def require_room_to_grow(builder: PlanBuilder, context: OperationContext) -> None:
+def require_space_to_grow(builder: PlanBuilder, context: OperationContext) -> None:
     """Refuse a volume that does not fit in, or beside, the existing partitions. Talos never resizes or moves these."""
     for workload in builder.list_chain_workloads():
         if workload.storage_class:

@@ -18,7 +18,7 @@ def translate_kubernetes_errors(action: str) -> Iterator[None]:
         unavailable = is_transient_status(error.status)
         reaction: Reaction = "retry" if unavailable or error.status == 409 else "stop"
         hint = "; a plain `meshlab apply` reissues meshlab's own kubeconfig" if error.status == 401 else ""
-        raise StepFailed(f"{action}: {error}{hint}", reaction, silent=unavailable) from None
+        raise StepFailed(f"{action}: {error}{hint}", reaction, unresponsive=unavailable) from None
 
 
 def is_transient_status(status: int) -> bool:

@@ -7,7 +7,7 @@ from typing import Any
 
 from meshlab.importers.snapshot import Record, Snapshot
 from meshlab.importers.snapshot.records import Key
-from meshlab.provision.plan.declaration import Declaration
+from meshlab.provision.plan.declaration import Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.systems.context import OperationContext
@@ -113,12 +113,10 @@ class DrainNode(_NodeOperation):
     """
 
     name = "kubernetes.drain"
+    disruption = Disruption(drains=True, node_action="drain")
     traits = Trait.RUNS_WITHOUT_STATE
     destroys = Destroys.POD_SCRATCH
     destroys_when_undone = Destroys.NOTHING
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), drains=True, node_action="drain")
 
     def permissions(self) -> set[Permission]:
         pod_permissions = allow_kubernetes("list", "pods") | allow_kubernetes("create", "pods/eviction")
@@ -127,8 +125,7 @@ class DrainNode(_NodeOperation):
     def probe(self, context: OperationContext) -> Probe:
         node = self._find_node(context)
         if node is None:
-            # `said` is the step's result message.
-            return Found({"said": "the node is not in the cluster"})
+            return Found(Result(message="the node is not in the cluster"))
         remaining_pods = self._list_evictable_pods(context, node["metadata"]["name"])
         if not node["spec"].get("unschedulable"):
             return Absent("the node is not cordoned")
@@ -201,7 +198,7 @@ class DrainNode(_NodeOperation):
     def undo(self, context: OperationContext) -> Result:
         with translate_kubernetes_errors(self.step.title):
             context.connections.kubernetes.cordon(self._get_node_name(context), on=False)
-        return {}
+        return Result()
 
 
 @dataclass(kw_only=True)
@@ -209,11 +206,9 @@ class UncordonNode(_NodeOperation):
     """Make a node schedulable again."""
 
     name = "kubernetes.uncordon"
+    disruption = Disruption(node_action="uncordon")
     traits = Trait.RUNS_WITHOUT_STATE
     destroys = Destroys.NOTHING
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), node_action="uncordon")
 
     def probe(self, context: OperationContext) -> Probe:
         node = self._find_node(context)
@@ -222,7 +217,7 @@ class UncordonNode(_NodeOperation):
     def perform(self, context: OperationContext) -> Result:
         with translate_kubernetes_errors(self.step.title):
             context.connections.kubernetes.cordon(self._get_node_name(context), on=False)
-        return {}
+        return Result()
 
 
 @dataclass(kw_only=True)
@@ -230,6 +225,7 @@ class NodeObject(Operation):
     """A machine's Node object. The kubelet registers it, so this operation only deletes."""
 
     name = "kubernetes.node"
+    disruption = Disruption(node_action="delete")
     systems = ("kubernetes",)
     destroys = Destroys.NOTHING
     destroys_when_undone = Destroys.MACHINE
@@ -240,8 +236,7 @@ class NodeObject(Operation):
         return (self.node,)
 
     def declare(self) -> Declaration:
-        # No disk is wiped. The data guard lists what leaves the cluster with the machine.
-        return replace(super().declare(), node_action="delete", erases=())
+        return replace(super().declare(), erases=())
 
     def permissions(self) -> set[Permission]:
         return DATA_READ_PERMISSIONS | allow_kubernetes("get delete", "nodes", "", self.node)
@@ -257,7 +252,7 @@ class NodeObject(Operation):
     def undo(self, context: OperationContext) -> Result:
         with translate_kubernetes_errors(self.step.title):
             context.connections.kubernetes.delete("v1", "Node", self.node)
-        return {}
+        return Result()
 
 
 def _try_evict(api: Any, namespace: str, pod: str) -> bool:

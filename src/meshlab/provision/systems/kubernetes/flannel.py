@@ -86,7 +86,7 @@ class SyncFlannel(PodWatchingOperation):
         if daemon_set is None:
             return Absent(f"there is no DaemonSet {_DAEMON_SET}")
         if missing := self._list_missing(daemon_set):
-            return Found({}, tuple(FieldDiff(feature, "off", "on") for feature in missing))
+            return Found(differs=tuple(FieldDiff(feature, "off", "on") for feature in missing))
         return Found() if is_rolled_out(daemon_set) else Absent("flannel is still rolling out")
 
     def perform(self, context: OperationContext) -> Result:
@@ -115,7 +115,7 @@ class SyncFlannel(PodWatchingOperation):
         daemon_set = _find_daemon_set(objects)
         if daemon_set is None or self._list_missing(daemon_set):
             return Absent(f"Talos on {self.address} has not rendered the new settings of flannel")
-        return Found({"objects": objects})
+        return Found.with_details(objects=objects)
 
     def _apply(self, context: OperationContext, item: Object) -> None:
         from meshlab.live.kubernetes import KubernetesError

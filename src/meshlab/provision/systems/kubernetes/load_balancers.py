@@ -30,12 +30,14 @@ class LoadBalancerServices(Operation):
         services = self._list_services(context)
         names = [f"{service['metadata']['namespace']}/{service['metadata']['name']}" for service in services]
         return (
-            Found({"services": names}) if services else Absent("no LoadBalancer Services, or the API is down")
+            Found.with_details(services=names)
+            if services
+            else Absent("no LoadBalancer Services, or the API is down")
         )
 
     def perform(self, context: OperationContext) -> Result:
         # This operation is used only for removal, which calls `undo`.
-        return {}
+        return Result()
 
     def undo(self, context: OperationContext) -> Result:
         for service in self._list_services(context):

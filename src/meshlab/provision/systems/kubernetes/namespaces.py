@@ -14,6 +14,7 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.objects import ApplyManifest, refer_to
 from meshlab.provision.systems.kubernetes.ownership import find_existing_object
 from meshlab.provision.systems.outcome import Result
+from meshlab.provision.systems.results import NamespaceResult
 
 if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi
@@ -52,7 +53,7 @@ class RemoveEmptyNamespace(ApplyManifest):
             if not others:
                 return super().undo(context)
             reason = f"it holds {join_truncated(others)}"
-        return {"left": True, "said": f"namespace {namespace} was kept, because {reason}"}
+        return NamespaceResult(is_kept=True, message=f"namespace {namespace} was kept, because {reason}")
 
 
 def _list_user_objects(api: KubernetesApi, namespace: str) -> Iterator[str]:

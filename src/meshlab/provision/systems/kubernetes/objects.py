@@ -15,7 +15,7 @@ from meshlab.live import yaml_text
 from meshlab.live.chains import get_chain_role
 from meshlab.model import Topology
 from meshlab.provision.manifests.gitops import is_exported, keep_template_sizes
-from meshlab.provision.plan.declaration import Declaration, Goal, ReplicaGuard, ServiceOutage
+from meshlab.provision.plan.declaration import Declaration, Goal, ReplicaChange, ReplicaGuard, ServiceOutage
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.settings import setting
@@ -23,7 +23,7 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.exported import Export
-from meshlab.provision.systems.interface import Operation
+from meshlab.provision.systems.interface import ActionOperation, Operation
 from meshlab.provision.systems.kubernetes.calls import is_condition_true, translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.field_owners import take_over_manual_entries
 from meshlab.provision.systems.kubernetes.manifest_diff import annotate_applied, list_accepted_paths
@@ -69,13 +69,8 @@ def declare_replica(
     declaration: Declaration, replica: str, guard: ReplicaGuard | None, outage: ServiceOutage | None = None
 ) -> Declaration:
     """Add a step's chain replica to its declaration. Only a step that stops a serving replica predicts an outage."""
-    return replace(
-        declaration,
-        replica=replica,
-        replica_guard=guard or ReplicaGuard(),
-        outage=outage,
-        restarts=(replica,) if replica and outage else (),
-    )
+    change = ReplicaChange(replica, guard or ReplicaGuard(), outage)
+    return replace(declaration, replica=change, restarts=(replica,) if replica and outage else ())
 
 
 @dataclass(kw_only=True)
@@ -88,7 +83,7 @@ class ApplyManifest(Operation):
     Attributes
     ----------
     machine, replica, guard, outage
-        For a chain's StatefulSet or Service; see `Declaration`.
+        For a chain's StatefulSet or Service; see `ReplicaChange`.
     released_machines
         The machines whose config may drop a chain's volumes once this step has deleted its object.
     """
@@ -114,8 +109,7 @@ class ApplyManifest(Operation):
         return f"{self.manifest['kind']} {format_path(self.manifest)}"
 
     def declare(self) -> Declaration:
-        declaration = declare_replica(super().declare(), self.replica, self.guard, self.outage)
-        return replace(declaration, local_path=dig(self.manifest, "spec", "local", "path") or "")
+        return declare_replica(super().declare(), self.replica, self.guard, self.outage)
 
     def describe_goal(self) -> Goal:
         return Goal(json.dumps(self.manifest, sort_keys=True), is_complete=True)
@@ -285,11 +279,11 @@ def prepare_removals(context: OperationContext, desired: Mapping[str, Any]) -> N
 
 
 def _build_result(desired: Mapping[str, Any], live: Mapping[str, Any]) -> Result:
-    result = {"name": desired["metadata"]["name"]}
+    message = ""
     if accepted := list_accepted_paths(desired, live):
         paths = join_truncated([path.removeprefix("spec.template.spec.") for path in accepted], 5)
-        result["said"] = f"kept what a controller or a webhook set: {paths}"
-    return result
+        message = f"kept what a controller or a webhook set: {paths}"
+    return Result(message=message, details={"name": desired["metadata"]["name"]})
 
 
 def _add_last_writer(edits: tuple[FieldDiff, ...], live: Mapping[str, Any]) -> tuple[FieldDiff, ...]:
@@ -330,7 +324,7 @@ def _get_related_permissions(desired: Mapping[str, Any]) -> set[Permission]:
 
 
 @dataclass(kw_only=True)
-class VerifyApiWrites(Operation):
+class VerifyApiWrites(ActionOperation):
     """Write and delete a test object. Reads can still succeed when etcd is full or has lost quorum."""
 
     name = "kubernetes.writes"
@@ -344,15 +338,12 @@ class VerifyApiWrites(Operation):
     def find_resources(self, context: OperationContext) -> list[LiveResource]:
         return find_existing_object(context, self.step.id, _WRITE_TEST_MANIFEST)
 
-    def probe(self, context: OperationContext) -> Probe:
-        return Absent()
-
     def perform(self, context: OperationContext) -> Result:
         manifest = _WRITE_TEST_MANIFEST | {"data": {"written": context.token}}
         with translate_kubernetes_errors(self.step.title):
             context.connections.kubernetes.apply(manifest)
             context.connections.kubernetes.remove(manifest)
-        return {}
+        return Result()
 
 
 OPERATIONS = (ApplyManifest, VerifyApiWrites)

@@ -7,7 +7,7 @@ locks the workers, and each turn lifts one lock. If the run stops, the other wor
 
 from dataclasses import dataclass, replace
 
-from meshlab.provision.plan.declaration import Declaration
+from meshlab.provision.plan.declaration import Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.upgrading import check_kubelet_version
@@ -39,7 +39,7 @@ class UpgradeWorker(FollowsUpgrade):
             systems=self.systems if self._is_talos else (*self.systems, "kubernetes"),
             address=address,
             restarts=self.list_machines() if self._is_talos else (),
-            upgrades=self.goal.software,
+            disruption=Disruption(upgrades=self.goal.software),
         )
 
     def permissions(self) -> set[Permission]:

@@ -19,7 +19,7 @@ from meshlab.provision.systems.kubernetes.pod_failures import Pod, get_pod_read_
 from meshlab.provision.systems.kubernetes.pod_network import ExpectedPodNetwork
 from meshlab.provision.systems.kubernetes.redaction import redact
 from meshlab.provision.systems.kubernetes.waits import describe_scheduling_failure, get_pod_phase
-from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
+from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes, allow_pod_streams
 from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 
@@ -193,12 +193,13 @@ def _start_pods(context: OperationContext, pods: Placement, image: str) -> dict[
             for name in unready
             if name in existing
         )
-        return Absent("; ".join(states)) if unready else Found(existing)
+        return Absent("; ".join(states)) if unready else Found(Result(details=existing))
 
     deadline_s = context.target.timeouts.pods_running
-    return wait_for_pods(
+    running = wait_for_pods(
         context, ensure_running, deadline_s, "probe pods", lambda: _list_probe_pods(context, pods).values()
     )
+    return dict(running.details)
 
 
 def _require_unused(context: OperationContext, name: str) -> None:

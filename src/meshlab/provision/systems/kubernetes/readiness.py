@@ -16,6 +16,7 @@ from meshlab.provision.systems.kubernetes.baseline import GUARD_KINDS, KINDS, Ba
 from meshlab.provision.systems.kubernetes.reading import find_node, get_read_permissions, read_kinds
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission
+from meshlab.provision.systems.results import ReadinessResult
 from meshlab.provision.systems.talos.calls import (
     PROBE_TIMEOUT_S,
     MachineOperation,
@@ -65,7 +66,7 @@ class MachineReady(MachineOperation, WaitOperation):
         if self.is_control_plane and has_nospace_alarm(context, self.address):
             # A larger quota takes effect only at a reboot, so that reboot must be able to finish.
             if self.is_only_machine:
-                return Found({"unverified": True, "said": f"not verified: {_ETCD_FULL_MESSAGE}"})
+                return Found(ReadinessResult(unverified=True, message=f"not verified: {_ETCD_FULL_MESSAGE}"))
             raise StepFailed(
                 f"{_ETCD_FULL_MESSAGE}: use --defragment, or reboot one machine per run", "needs-you"
             )
@@ -84,7 +85,7 @@ class MachineReady(MachineOperation, WaitOperation):
             return Absent("the kubelet has not reported since the reboot")
         if node.health.state != "up":
             return Absent(f"the Node is not Ready: {node.health.message or node.health.reason}")
-        return Found({"boot_id": current_boot_id})
+        return Found.with_details(boot_id=current_boot_id)
 
 
 @dataclass(kw_only=True)
@@ -142,7 +143,7 @@ class RecordWorkloads(_WorkloadCheck):
         summary = f"workloads to wait for: {len(baseline.ready)}"
         if baseline.degraded:
             summary += f"; already degraded: {join_truncated(baseline.degraded, 5)}"
-        return Found({"baseline": asdict(baseline), "said": summary})
+        return Found(ReadinessResult(baseline=asdict(baseline), message=summary))
 
     def perform(self, context: OperationContext) -> Result:
         if not self.is_repair:
@@ -155,10 +156,9 @@ class RecordWorkloads(_WorkloadCheck):
             probe = self.probe(context)  # raises again if access was denied
             if isinstance(probe, Found):
                 return probe.result
-            return {
-                "baseline": {},
-                "said": f"workloads unknown, so all pods on the node must become Ready. {error}",
-            }
+            return ReadinessResult(
+                baseline={}, message=f"workloads unknown, so all pods on the node must become Ready. {error}"
+            )
 
 
 @dataclass(kw_only=True)
@@ -180,21 +180,19 @@ class WorkloadsRecovered(_WorkloadCheck):
     has_chains: bool = setting(key="chains", default=False, always=True)
 
     def check(self, context: OperationContext) -> Probe:
-        if context.get_result_value(self.ready_step, "unverified"):
-            return Found({"unverified": True, "said": f"not verified: {_ETCD_FULL_MESSAGE}"})
-        baseline = Baseline(**context.require_result(self.baseline_step)["baseline"])
+        if context.get_result(self.ready_step).read_as(ReadinessResult).unverified:
+            return Found(ReadinessResult(unverified=True, message=f"not verified: {_ETCD_FULL_MESSAGE}"))
+        recorded = context.require_result(self.baseline_step).read_as(ReadinessResult)
+        baseline = Baseline(**recorded.baseline or {})
         snapshot, nodes = self.read(context)
         if unregistered := sorted(baseline.boot_ids.keys() - {node.name for node in nodes}):
             return Absent(f"nodes not registered: {join_truncated(unregistered)}")
         unrecovered = baseline.find_unrecovered(snapshot, nodes)
         if not unrecovered:
-            return Found({"workloads": len(baseline.ready)})
+            return Found.with_details(workloads=len(baseline.ready))
         if any(node.labels.get(SKIP_LABEL) == get_boot_id(node)[:8] for node in nodes):
-            return Found(
-                {
-                    "skipped": list(unrecovered),
-                    "said": f"skipped by label; not recovered: {join_truncated(unrecovered)}",
-                }
+            return Found.with_details(
+                f"skipped by label; not recovered: {join_truncated(unrecovered)}", skipped=list(unrecovered)
             )
         return Absent(
             f"not recovered: {join_truncated((f'{name} ({reason})' for name, reason in unrecovered.items()), 5)}",

@@ -36,7 +36,7 @@ def read_kinds(
             if read.outcome is Outcome.DENIED:
                 raise StepFailed(f"{action}: {read.detail}")
             if read.outcome is not Outcome.READ:
-                raise StepFailed(f"{action}: {read.detail}", "retry", silent=True)
+                raise StepFailed(f"{action}: {read.detail}", "retry", unresponsive=True)
         records += kind_snapshot
         reads += kind_snapshot.reads
     return Snapshot(records, reads)

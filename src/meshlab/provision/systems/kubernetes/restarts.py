@@ -76,7 +76,7 @@ class ComponentsRestarted(MachineOperation, WaitOperation):
             if problem := _explain_outdated(definition, status):
                 return Absent(f"{metadata['name']} on {node} {problem}", _HINT)
             containers += [entry.get("containerID") for entry in status.get("containerStatuses") or ()]
-        return Found({"containers": containers})
+        return Found.with_details(containers=containers)
 
     def wait_until(self, context: OperationContext, check: Callable[[], Probe], deadline_s: float) -> Result:
         probes: list[Probe] = []

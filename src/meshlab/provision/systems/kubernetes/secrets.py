@@ -131,9 +131,9 @@ class SecretObject(Operation):
             reason = "the Secret's data is not in meshlab's secret store"
             if values_to_keep:
                 reason += ", so it is kept and saved there (to replace it instead, delete the Secret first)"
-            return Found({}, (FieldDiff("data", placeholder, placeholder, reason),))
+            return Found(differs=(FieldDiff("data", placeholder, placeholder, reason),))
         return Found(
-            {"name": self.secret_name},
+            Result(details={"name": self.secret_name}),
             tuple(diff_manifest(self._build_manifest_with_data(context), live)),
         )
 
@@ -148,7 +148,7 @@ class SecretObject(Operation):
         with translate_kubernetes_errors(self.step.title):
             prepare_removals(context, manifest)
             apply_owned(context, manifest)
-        return {"name": self.secret_name}
+        return Result(details={"name": self.secret_name})
 
     def renew(self, context: OperationContext) -> None:
         """Replace the stored values that are about to expire."""
@@ -162,7 +162,7 @@ class SecretObject(Operation):
     def undo(self, context: OperationContext) -> Result:
         with translate_kubernetes_errors(self.step.title):
             context.connections.kubernetes.remove(self.build_manifest())
-        return {}
+        return Result()
 
 
 @dataclass(kw_only=True)

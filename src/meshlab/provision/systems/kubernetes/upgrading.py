@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-from meshlab.provision.plan.declaration import Declaration
+from meshlab.provision.plan.declaration import Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.calls import (
@@ -50,15 +50,13 @@ class UpgradeComponent(ImageVersion, _ComponentOperation):
     """Upgrade one Kubernetes component on one machine, and wait until the new version runs."""
 
     name = "kubernetes.version"
+    disruption = Disruption(upgrades="kubernetes")
     changed_systems = ("talos", "kubernetes")
     systems = ("kubernetes", "talos")
     destroys = Destroys.POD_SCRATCH
 
     def list_machines(self) -> tuple[str, ...]:
         return (self.node,)
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), upgrades="kubernetes")
 
     @property
     def _proxy(self) -> UpgradeKubeProxy:
@@ -89,11 +87,12 @@ class UpgradeComponent(ImageVersion, _ComponentOperation):
         if self.program == KUBE_PROXY:
             self._proxy.set_image(context)
         timeout_s = context.target.timeouts.kubernetes_api
-        return result | self.wait_until(
+        running = self.wait_until(
             context,
             lambda: tolerate_transient_errors(lambda: self._check_running_version(context)),
             timeout_s,
         )
+        return result.merge(running)
 
     def wait_until(self, context: OperationContext, check: Callable[[], Probe], deadline_s: float) -> Result:
         if self.program == KUBE_PROXY:
@@ -115,7 +114,7 @@ class UpgradeComponent(ImageVersion, _ComponentOperation):
             )  # Only Ready pods are read.
         if running_version != self.version:
             return Absent(f"{self.program} on {self.node} is {running_version or 'not running'}")
-        return Found({"version": running_version})
+        return Found.with_details(version=running_version)
 
 
 def check_kubelet_version(context: OperationContext, node: str, version: str, action: str) -> Probe:
@@ -127,7 +126,7 @@ def check_kubelet_version(context: OperationContext, node: str, version: str, ac
         return Absent(f"kubelet on {node} is {running_version or 'not running'}")
     if not is_condition_true(node_object, "Ready"):
         return Absent(f"kubelet {running_version} on {node} is not ready yet")
-    return Found({"version": running_version})
+    return Found.with_details(version=running_version)
 
 
 @dataclass(kw_only=True)
@@ -157,13 +156,13 @@ class UpgradeKubeProxy(PodWatchingOperation):
                 "apps/v1", "DaemonSet", KUBE_PROXY, "kube-system"
             )
         if daemon_set is None:
-            return Found({"said": "this cluster does not run kube-proxy"})
+            return Found(Result(message="this cluster does not run kube-proxy"))
         image = _get_proxy_image(daemon_set)
         if image != retag_image(image, self.version):
             return Absent(f"the DaemonSet uses image {image}")
         if not is_rolled_out(daemon_set):
             return Absent("kube-proxy is still rolling out")
-        return Found({"version": self.version})
+        return Found.with_details(version=self.version)
 
     def set_image(self, context: OperationContext) -> None:
         """Set the image in the DaemonSet. Talos applies its manifests only once, at bootstrap."""

@@ -5,11 +5,10 @@ Each class's `timeout_name` names the target's timeout that limits its wait.
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
 
 from meshlab.model import LiveError
-from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.systems.context import OperationContext
@@ -130,7 +129,7 @@ class NodesReady(PodWatchingOperation, WaitOperation):
         unready = [name for name in self.machines if nodes[name].health.state != "up"]
         if unready:
             return Absent(f"nodes not Ready: {', '.join(unready)}")
-        return Found({"nodes": sorted(nodes)})
+        return Found.with_details(nodes=sorted(nodes))
 
 
 @dataclass(kw_only=True)
@@ -143,9 +142,6 @@ class PodNetworkReady(PodWatchingOperation, WaitOperation):
 
     plugin: str
     from_patches: bool = False
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), installs_cni=self.from_patches)
 
     def permissions(self) -> set[Permission]:
         return super().permissions() | allow_kubernetes("list", "nodes")
@@ -204,13 +200,13 @@ class PodsRunning(PodWatchingOperation, WaitOperation):
         if self.anywhere:
             if len(set(actual_nodes.values())) < len(actual_nodes):
                 return Absent(f"each pod needs its own machine, but two pods share a machine: {actual_nodes}")
-            return Found({"places": actual_nodes})
+            return Found.with_details(places=actual_nodes)
         misplaced = [
             f"{name} is on {actual_nodes[name]}, not {machine}"
             for name, machine in self.pods.items()
             if actual_nodes[name] != machine
         ]
-        return Absent("; ".join(misplaced)) if misplaced else Found({"places": actual_nodes})
+        return Absent("; ".join(misplaced)) if misplaced else Found.with_details(places=actual_nodes)
 
 
 def list_pod_machines(machines_by_pod: Mapping[str, str]) -> tuple[str, ...]:

@@ -70,7 +70,7 @@ class RequestCaRotation(Operation):
         return (
             Absent("CA rotation not requested yet")
             if version == self.previous_request
-            else Found({"request": version})
+            else Found.with_details(request=version)
         )
 
     def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
@@ -101,7 +101,7 @@ class RequestCaRotation(Operation):
                 omni.create(kind, context.cluster, kind.spec_class(), annotations=annotations)
             elif existing.version == self.previous_request:
                 omni.update(existing, existing.spec, annotations={**existing.annotations, **annotations})
-        return {}
+        return Result()
 
 
 @dataclass(kw_only=True)
@@ -127,7 +127,9 @@ class WaitForCaRotation(WaitOperation):
         ):
             return Absent("Omni has not started the CA rotation yet")
         progress = ", ".join(filter(None, (status.spec.status, status.spec.step, status.spec.error)))
-        return Absent(f"Omni: {progress}") if status.spec.phase else Found({"request": request_version})
+        return (
+            Absent(f"Omni: {progress}") if status.spec.phase else Found.with_details(request=request_version)
+        )
 
     def perform(self, context: OperationContext) -> Result:
         """Wait long enough for every machine to pass through all three phases."""

@@ -11,6 +11,7 @@ from meshlab.live.omni.machine_labels import CLUSTER_LABEL
 from meshlab.provision.systems.aws.instances import find_terminated_instances
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Reaction, StepFailed
+from meshlab.provision.systems.results import MachineResult
 
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
@@ -41,14 +42,14 @@ def connect_to_omni(
             yield client
     except NoRouteError as error:
         # No request was sent. Planning can continue, and reports what it could not observe.
-        raise StepFailed(str(error), "stop", silent=True) from None
+        raise StepFailed(str(error), "stop", unresponsive=True) from None
     except OmniError as error:
         reaction: Reaction = "stop"
         if error.outcome_unknown:
             reaction = "unknown" if mutating else "retry"
         elif error.code in ("FAILED_PRECONDITION", "ABORTED", "RESOURCE_EXHAUSTED"):
             reaction = "retry"  # a concurrent update, or rate limiting
-        raise StepFailed(f"{action}: {error}", reaction, silent=error.silent) from None
+        raise StepFailed(f"{action}: {error}", reaction, unresponsive=error.silent) from None
 
 
 def connect_to_machine(
@@ -130,8 +131,8 @@ def get_machine_uuid(context: OperationContext, join_step: str) -> str:
     MissingPrerequisiteError
         The machine has not joined.
     """
-    inspected = context.get_result_value(join_step.removesuffix("-joined") + "-inspected", "uuid")
-    return str(inspected or context.require_result(join_step)["uuid"])
+    inspection = context.get_result(join_step.removesuffix("-joined") + "-inspected").read_as(MachineResult)
+    return inspection.uuid or context.require_result(join_step).read_as(MachineResult).uuid
 
 
 def has_address(machine: Resource, address: str) -> bool:

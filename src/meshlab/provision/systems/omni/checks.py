@@ -48,8 +48,8 @@ def check_omni(context: OperationContext, builder: PlanBuilder) -> Iterator[Chec
         with connect_to_omni(context, "connecting") as omni:
             version = read_omni_version(omni)
     except StepFailed as error:
-        # `silent` means that Omni did not respond at all, which counts as a failure.
-        transient = error.reaction == "retry" and not error.silent
+        # `unresponsive` means that Omni did not respond at all, which counts as a failure.
+        transient = error.reaction == "retry" and not error.unresponsive
         yield CheckResult("omni.access", "unknown" if transient else "fail", str(error), _ACCESS_HINT)
         return
     yield CheckResult("omni.access", "pass", "Omni accepts the service account key")
@@ -57,7 +57,7 @@ def check_omni(context: OperationContext, builder: PlanBuilder) -> Iterator[Chec
     yield check_version("omni", version, topology)
     versions = builder.topology.versions
     with connect_to_omni(context, "checking the Omni account") as omni:
-        tokens = (JoinToken.from_step(step) for step in builder.steps if step.operation == JoinToken.name)
+        tokens = JoinToken.find_in(builder.steps)
         yield check_role(omni, creates_token=any(token.would_create(context, omni) for token in tokens))
         yield _check_releases(omni, context.cluster, versions.talos, versions.kubernetes)
         if extensions := list_all_extensions(topology):
@@ -193,7 +193,7 @@ class CheckOmniAccount(WaitOperation):
         for result in results:
             if result.status == "unknown":
                 context.report_progress(f"warning: {result}")
-        return Found({"version": version})
+        return Found.with_details(version=version)
 
 
 OPERATIONS = (CheckOmniAccount,)

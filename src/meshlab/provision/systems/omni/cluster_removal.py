@@ -59,7 +59,7 @@ class DeleteOmniCluster(Operation):
             remaining += machine_labels.list_managed(omni, context.cluster)
         if not (any(item.type in OWNED_TYPES for item in remaining) or _has_written(context)):
             return Absent()  # someone else has labelled machines for a cluster of this name
-        return Found({"resources": len(remaining)}) if remaining else Absent()
+        return Found.with_details(resources=len(remaining)) if remaining else Absent()
 
     def perform(self, context: OperationContext) -> Result:
         raise StepFailed(f"{self.step.title}: only a bring-up plan can create the cluster")
@@ -82,7 +82,7 @@ class DeleteOmniCluster(Operation):
             clusters.delete(
                 omni, context.cluster, make_teardown_waiter(context, omni, self.step, self.left_out)
             )
-        return {}
+        return Result()
 
 
 def make_teardown_waiter(

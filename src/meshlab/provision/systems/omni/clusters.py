@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live.talos.setting_effects import SettingEffect
 from meshlab.model import Topology
-from meshlab.provision.plan.declaration import Declaration
+from meshlab.provision.plan.declaration import ConfigChange, Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.settings import setting
@@ -138,10 +138,8 @@ class SyncOmniCluster(Operation):
         erases = tuple(f"{disk} on {machine}" for machine, disk in install_disks.items())
         return replace(
             super().declare(),
-            nodes=nodes,
-            install_disks=install_disks,
             erases=erases,
-            is_unchecked=self.unchecked,
+            config=ConfigChange(nodes=nodes, install_disks=install_disks, is_unchecked=self.unchecked),
         )
 
     def render(self, topology: Topology) -> str:
@@ -219,7 +217,7 @@ class SyncOmniCluster(Operation):
             split = shared_patches.read_split(context, omni)
             split_edits = list(split.describe()) if split.is_due(changes) else []
             if not changes:
-                return Found({"cluster": context.cluster}, tuple(split_edits))
+                return Found(Result(details={"cluster": context.cluster}), tuple(split_edits))
             authors_by_resource = context.get_cached("Omni authors", lambda: read_authors(omni))
             nodes = list_running_nodes(omni, context.cluster, self._get_uuids(context))
             impossible = list(check_volume_changes(context, omni, split.patches, changes, nodes))
@@ -228,7 +226,7 @@ class SyncOmniCluster(Operation):
                 for problem in self._list_unsafe_edits(context, omni)
             ]
         return Found(
-            {"cluster": context.cluster},
+            Result(details={"cluster": context.cluster}),
             (*_describe_changes(changes, authors_by_resource, nodes), *split_edits, *impossible),
         )
 
@@ -276,7 +274,7 @@ class SyncOmniCluster(Operation):
                 for resource in find_template_resources(context, omni, self.template)
                 if resource.owned
             )
-        return {"cluster": context.cluster}
+        return Result(details={"cluster": context.cluster})
 
     def _unlink_replaced_instances(
         self, context: OperationContext, omni: OmniClient, current_uuids: set[str]
@@ -450,7 +448,7 @@ class OmniClusterReady(WaitOperation):
         # Omni also reports a cluster as ready briefly before it has counted the machines.
         if status is not None and status.spec.ready and ready >= names.keys():
             notice = "; ".join(locks.machines[uuid] for uuid in sorted(locks.awaiting_upgrade))
-            return Found({"machines": status.spec.machines.total} | ({"said": notice} if notice else {}))
+            return Found.with_details(notice, machines=status.spec.machines.total)
         config_errors = [
             f"{names.get(machine.id, machine.id)}: "
             f"{hide_patch_secrets(machine.spec.last_config_error, context.secret_store)}"

@@ -47,7 +47,7 @@ class FetchOmniTalosconfig(Operation):
         stored = context.connections.talosconfig
         matches_cluster = stored is not None and stored.through_omni and stored.cluster == context.cluster
         # `kept` names the entry in the secret store.
-        return Found({"kept": TALOSCONFIG}) if matches_cluster else Absent()
+        return Found(Result(stored_secret=TALOSCONFIG)) if matches_cluster else Absent()
 
     def perform(self, context: OperationContext) -> Result:
         from meshlab.live.secret import Secret
@@ -55,7 +55,7 @@ class FetchOmniTalosconfig(Operation):
         with connect_to_omni(context, self.step.title) as omni:
             text = omni.talosconfig(context.cluster)
         context.secret_store.put(TALOSCONFIG, Secret(text, name="talosconfig"), replace=True)
-        return {"kept": TALOSCONFIG}
+        return Result(stored_secret=TALOSCONFIG)
 
 
 @dataclass(kw_only=True)
@@ -86,13 +86,13 @@ class IssueOmniKubeconfig(Operation):
         expiry_text = f"expires on {expires_at:%Y-%m-%d}" if expires_at else ""
         if expires_soon:
             return Found(
-                {"kept": KUBECONFIG},
+                Result(stored_secret=KUBECONFIG),
                 (FieldDiff("token", expiry_text, "renewed", f"the token {expiry_text}"),),
             )
         if self._is_token_rejected(context):
             edit = FieldDiff("token", "revoked", "reissued", "Omni rejects the stored token (HTTP 401)")
-            return Found({"kept": KUBECONFIG}, (edit,))
-        return Found({"kept": KUBECONFIG})
+            return Found(Result(stored_secret=KUBECONFIG), (edit,))
+        return Found(Result(stored_secret=KUBECONFIG))
 
     @staticmethod
     def _is_token_rejected(context: OperationContext) -> bool:
@@ -110,7 +110,7 @@ class IssueOmniKubeconfig(Operation):
         with connect_to_omni(context, self.step.title) as omni:
             kubeconfig = omni.kubeconfig(context.cluster, "meshlab", [ADMIN_GROUP], TOKEN_LIFETIME)
         context.secret_store.put(KUBECONFIG, kubeconfig, replace=True)
-        return {"kept": KUBECONFIG}
+        return Result(stored_secret=KUBECONFIG)
 
 
 OPERATIONS = (FetchOmniTalosconfig, IssueOmniKubeconfig)

@@ -34,6 +34,7 @@ from meshlab.provision.systems.omni.joining import boots_with, is_valid, list_in
 from meshlab.provision.systems.omni.ownership import classify
 from meshlab.provision.systems.omni.rendering import ClusterTemplate
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.talos.calls import translate_talos_errors
 from meshlab.provision.systems.talos.disks import guard_data_disks, guard_disks
 from meshlab.provision.systems.talos.identity import require_approved
@@ -355,7 +356,7 @@ class InspectMachine(WaitOperation):
             machine = find_machine(list_eligible_machines(context, omni), self.address)
         if machine is None or not machine.spec.cluster:
             return Absent("the machine is not in the cluster yet")
-        return Found({"uuid": machine.id})
+        return Found(MachineResult(uuid=machine.id))
 
     def perform(self, context: OperationContext) -> Result:
         with connect_to_omni(context, self.step.title) as omni:
@@ -367,8 +368,7 @@ class InspectMachine(WaitOperation):
                 if machine.spec.cluster
                 else inspect_machine(context, omni, machine, self.disks, self.talos_version)
             )
-        # `said` is the step's result message.
-        return {"uuid": machine.id, "said": disk_description}
+        return MachineResult(uuid=machine.id, message=disk_description)
 
 
 OPERATIONS = (InspectMachine,)

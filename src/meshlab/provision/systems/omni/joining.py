@@ -40,6 +40,7 @@ from meshlab.provision.systems.omni.calls import (
     list_eligible_machines,
 )
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S
 
 if TYPE_CHECKING:
@@ -98,16 +99,18 @@ class JoinToken(Operation):
         with connect_to_omni(context, self.step.title) as omni:
             token = find_stored_token(context, omni)
             if token is not None and is_valid(token, RENEWAL_WINDOW):
-                return Found({"kept": JOIN_TOKEN})
+                return Found(Result(stored_secret=JOIN_TOKEN))
             required = self.for_media or self._is_in_use(context, omni, token)
             if not required and self._have_all_joined(context, omni):
-                return Found({"kept": JOIN_TOKEN})
+                return Found(Result(stored_secret=JOIN_TOKEN))
             planned_state = "extended by two days" if self._should_renew(context, omni, token) else "replaced"
         if token is None:
             current_state = "deleted"
         else:
             current_state = "revoked" if token.spec.revoked else "expiring or expired"
-        return Found({"kept": JOIN_TOKEN}, (FieldDiff("join token", current_state, planned_state),))
+        return Found(
+            Result(stored_secret=JOIN_TOKEN), (FieldDiff("join token", current_state, planned_state),)
+        )
 
     def would_create(self, context: OperationContext, omni: OmniClient) -> bool:
         """Return whether the step would create a token, which can need the Admin role."""
@@ -153,7 +156,7 @@ class JoinToken(Operation):
             token = find_stored_token(context, omni)
             if token is not None and self._should_renew(context, omni, token):
                 omni.renew_join_token(Secret(token.id, name=JOIN_TOKEN), TOKEN_LIFETIME)
-                return {"kept": JOIN_TOKEN}
+                return Result(stored_secret=JOIN_TOKEN)
             # A token whose create response was lost is not stored, but would admit machines until it expires.
             _revoke_owned_tokens(context, omni)
             new_token = omni.create_join_token(
@@ -162,7 +165,7 @@ class JoinToken(Operation):
             configuration = omni.join_config(new_token)
         context.secret_store.put(JOIN_CONFIG, configuration, replace=True)
         context.secret_store.put(JOIN_TOKEN, new_token, replace=True)
-        return {"kept": JOIN_TOKEN}
+        return Result(stored_secret=JOIN_TOKEN)
 
     def absence_proves_no_effect(self, context: OperationContext) -> bool:
         return True  # a retry revokes any earlier token before creating one
@@ -184,7 +187,7 @@ class RemainingJoinTokens(Operation):
     def probe(self, context: OperationContext) -> Probe:
         with connect_to_omni(context, self.step.title) as omni:
             valid_tokens = list_owned_tokens(context, omni)
-        return Found({"tokens": len(valid_tokens)}) if valid_tokens else Absent()
+        return Found.with_details(tokens=len(valid_tokens)) if valid_tokens else Absent()
 
     def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
         with connect_to_omni(context, self.step.title) as omni:
@@ -192,12 +195,12 @@ class RemainingJoinTokens(Operation):
         return (str(role),) if role.status == "fail" else ()
 
     def perform(self, context: OperationContext) -> Result:
-        return {}
+        return Result()
 
     def undo(self, context: OperationContext) -> Result:
         with connect_to_omni(context, self.step.title, mutating=True) as omni:
             _revoke_owned_tokens(context, omni)
-        return {}
+        return Result()
 
     def absence_proves_no_effect(self, context: OperationContext) -> bool:
         return True
@@ -228,7 +231,7 @@ class RevokeJoinToken(Operation):
         )
         with connect_to_omni(context, self.step.title, mutating=True) as omni:
             _revoke_owned_tokens(context, omni)
-        return {}
+        return Result()
 
     def _check_installed(self, context: OperationContext) -> Probe:
         """Check that every machine has booted from its disk. Stored plans start this step before the installation.
@@ -239,7 +242,7 @@ class RevokeJoinToken(Operation):
         machines = {
             get_machine_uuid(context, step)
             for step in self.step.needs
-            if context.get_result_value(step, "uuid")
+            if context.get_result(step).read_as(MachineResult).uuid
         }
         with connect_to_omni(context, self.step.title) as omni:
             configured = {machine.id for machine in omni.machines() if not machine.spec.maintenance}
@@ -348,7 +351,7 @@ class MachineJoined(WaitOperation):
 
     def check(self, context: OperationContext) -> Probe:
         context.require_present(*self.launched_by)
-        instance = str(context.require_result(self.launched_by[0])["id"]) if self.launched_by else ""
+        instance = context.require_result(self.launched_by[0]).resource_id if self.launched_by else ""
         with connect_to_omni(context, self.step.title) as omni:
             machine = find_machine(list_eligible_machines(context, omni), self.address, instance)
         if machine is None:
@@ -366,7 +369,7 @@ class MachineJoined(WaitOperation):
                 f" available disks: {', '.join(disks)}",
                 "needs-you",
             )
-        return Found({"uuid": machine.id})
+        return Found(MachineResult(uuid=machine.id))
 
     def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
         with connect_to_omni(context, self.step.title) as omni:
@@ -377,7 +380,7 @@ class MachineJoined(WaitOperation):
 
 
 def _is_dead_member(context: OperationContext, machine: Resource, address: str) -> bool:
-    """Return whether a machine of a cluster that has been up is silent on the Talos API.
+    """Return whether a machine of a cluster that has been up does not respond on the Talos API.
 
     Omni reports a dead machine as connected for up to five minutes. A plan must be the same during that time as after
     it. Otherwise its approval would expire, and it would write configs that Omni cannot deliver.

@@ -36,7 +36,7 @@ class OmniClusterMember(Operation):
 
     def probe(self, context: OperationContext) -> Probe:
         uuids = self._find_uuids(context)
-        return Found({"machines": uuids}) if uuids else Absent()
+        return Found.with_details(machines=uuids) if uuids else Absent()
 
     def _find_uuids(self, context: OperationContext) -> list[str]:
         with connect_to_omni(context, self.step.title) as omni:
@@ -74,7 +74,7 @@ class OmniClusterMember(Operation):
             return (
                 Absent("Omni is wiping the node")
                 if has_status or self._find_uuids(context)
-                else Found({"machines": ids})
+                else Found.with_details(machines=ids)
             )
 
         return context.wait_until(try_release, context.target.timeouts.deletion, self.step.title)
@@ -102,7 +102,7 @@ class StaleOmniMachines(Operation):
 
     def probe(self, context: OperationContext) -> Probe:
         stale = self._find_stale_uuids(context)
-        return Found({"machines": stale}) if stale else Absent()
+        return Found.with_details(machines=stale) if stale else Absent()
 
     def _find_stale_uuids(self, context: OperationContext) -> list[str]:
         """Return our terminated or disconnected instances that are in no cluster. Other VPCs reuse the addresses."""
@@ -121,7 +121,7 @@ class StaleOmniMachines(Operation):
         return [machine.id for machine in find_offline_machines(context, instances)]
 
     def perform(self, context: OperationContext) -> Result:
-        return {}
+        return Result()
 
     def undo(self, context: OperationContext) -> Result:
         from meshlab.live.omni import resources as types

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.live.omni import resources as types
 from meshlab.model import Machine, Topology
-from meshlab.provision.plan.declaration import Declaration
+from meshlab.provision.plan.declaration import ConfigChange, Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.systems.context import OperationContext
@@ -69,9 +69,9 @@ class ReconfigureMachine(SyncOmniCluster):
         return replace(
             Operation.declare(self),
             address=self.address,
-            reboots=self.may_reboot,
             restarts=restarts,
-            is_unchecked=self.unchecked,
+            config=ConfigChange(is_unchecked=self.unchecked),
+            disruption=Disruption(reboots=self.may_reboot),
         )
 
     def render(self, topology: Topology) -> str:
@@ -94,9 +94,9 @@ class ReconfigureMachine(SyncOmniCluster):
         edits = probe.differs if isinstance(probe, Found) else ()
         if self.may_reboot:
             test = FieldDiff("boot", description="must boot with the new config", interrupts=(self.machine,))
-            return Found({}, (*edits, test))
+            return Found(differs=(*edits, test))
         unconfirmed = FieldDiff("config", description="its last change is not confirmed", interrupts=())
-        return Found({}, edits or (unconfirmed,))
+        return Found(differs=edits or (unconfirmed,))
 
     def perform(self, context: OperationContext) -> Result:
         edits = self.pending_edits(context)
@@ -113,8 +113,8 @@ class ReconfigureMachine(SyncOmniCluster):
         if self.may_reboot and (is_untested or not isinstance(reboot.probe(context), Found)):
             return reboot.perform(context)
         if is_untested:
-            return {"said": "some new settings take effect only after `meshlab apply --reboot`"}
-        return {}
+            return Result(message="some new settings take effect only after `meshlab apply --reboot`")
+        return Result()
 
     def _read_status(self, context: OperationContext) -> Probe:
         """Return the hash of the config that the machine has confirmed, and Omni's last error."""
@@ -126,7 +126,9 @@ class ReconfigureMachine(SyncOmniCluster):
             config = omni.find(types.CONFIG_STATUS, uuid)
         if config is None or not (status.config_up_to_date or status.last_config_error):
             return Absent(f"{self.machine} has not confirmed its new config to Omni yet")
-        return Found({"hash": config.spec.cluster_machine_config_sha256, "error": status.last_config_error})
+        return Found.with_details(
+            hash=config.spec.cluster_machine_config_sha256, error=status.last_config_error
+        )
 
     def _wait_until_applied(self, context: OperationContext, before: Probe) -> None:
         """Wait for a stable status. Right after a write, Omni still calls the old config up to date."""

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
-from meshlab.provision.plan.declaration import Declaration
+from meshlab.provision.plan.declaration import Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.state.ownership import LiveResource
@@ -89,8 +89,7 @@ class SetOmniVersion(Operation):
         return replace(
             super().declare(),
             restarts=self.list_machines() if self.software == "talos" else (),
-            upgrades=self.software,
-            drains=True,
+            disruption=Disruption(upgrades=self.software, drains=True),
         )
 
     @property
@@ -104,7 +103,7 @@ class SetOmniVersion(Operation):
             return Absent(f"the version in Omni is v{current}")
         if self._diff_extensions(context):
             return Absent("Omni has other system extensions")
-        return Found({"version": f"v{current}"})
+        return Found.with_details(version=f"v{current}")
 
     def _diff_extensions(self, context: OperationContext) -> list[TemplateChange]:
         if not self.addresses:
@@ -184,7 +183,7 @@ class SetOmniVersion(Operation):
                 locks.lock(omni, node)
             omni.update(cluster, cluster.spec)
             clusters.sync(omni, changes, wait=lambda list_remaining: None)  # nothing is removed
-        return {"version": self.version}
+        return Result(details={"version": self.version})
 
 
 @dataclass(frozen=True)
@@ -293,7 +292,7 @@ class UpgradeTracker:
         if not self.remaining and (self.goal.is_partial or snapshot.completed_version == desired):
             downtime = {name: list(span) for name, span in self.downtime.items()}
             # The run's timeline reads each machine's downtime from the key "away".
-            return Found({"machines": len(machines), "away": downtime})
+            return Found.with_details(machines=len(machines), away=downtime)
         count = f"{len(upgraded)} of {len(machines)} " + (f"run {desired}" if is_talos else "are ready")
         if self.goal.extensions:
             count += " with the spec's extensions"
@@ -381,13 +380,14 @@ class FollowsUpgrade(Operation):
         # Start above any possible count, so that the first poll records the real one.
         remaining_count = len(self.goal.addresses) + 1
 
+        progressed = Result()
+
         def check_progress() -> Probe:
             pending_message = on_poll() if on_poll else ""
             probe = tracker.poll(context)
             if isinstance(probe, Absent) and tracker.remaining < remaining_count:
-                # "left" marks partial progress. It ends this wait, and the loop below starts one with a new
-                # timeout.
-                return Found({"left": tracker.remaining})
+                # Partial progress ends this wait, and the loop below starts one with a new timeout.
+                return Found(progressed)
             if pending_message or (on_poll and not isinstance(probe, Found)):
                 return Absent(pending_message)
             return probe
@@ -396,9 +396,9 @@ class FollowsUpgrade(Operation):
             result = context.wait_until(
                 lambda: tolerate_transient_errors(check_progress), timeout_s, self.step.title
             )
-            if "left" not in result:
+            if result is not progressed:
                 return result
-            remaining_count = int(result["left"])
+            remaining_count = tracker.remaining
 
 
 @dataclass(kw_only=True)

@@ -134,8 +134,8 @@ def _match_patches(desired: Sequence[DesiredResource], existing: Sequence[Resour
         new = _read_settings(patch)
         for position, (other, old) in enumerate(zip(existing, old_settings, strict=True)):
             shared_paths = {path for path, _ in new} & {path for path, _ in old}
-            is_unreadable_namesake = not old and other.annotations.get("name") == patch.annotations["name"]
-            if other.phase == "running" and (shared_paths or is_unreadable_namesake):
+            is_unreadable_duplicate = not old and other.annotations.get("name") == patch.annotations["name"]
+            if other.phase == "running" and (shared_paths or is_unreadable_duplicate):
                 similarity = _Similarity(
                     is_equal=new == old,
                     shared_values=len(new & old),

@@ -46,7 +46,7 @@ class Selectors:
     def find_server(self, labels: LabelsByKind) -> PrometheusServer | None:
         """Return the first that selects every kind. Alerts need the rules and the series in one server."""
         for server in self.servers:
-            if _selects_labels(server, labels) and not any(self._list_obstacles(server, labels)):
+            if _selects_labels(server, labels) and not any(self._list_blockers(server, labels)):
                 return server
         return None
 
@@ -77,7 +77,7 @@ class Selectors:
         if server.namespace != self.namespace:
             yield f"set `monitoring.namespace: {server.namespace}`"
             return
-        yield from dict.fromkeys(self._list_obstacles(server, labels))
+        yield from dict.fromkeys(self._list_blockers(server, labels))
         fields = {kind: field for kind in labels if (field := _get_field(kind)) in server.spec}
         if _selects_labels(server, {kind: labels[kind] for kind in fields}):
             return
@@ -92,7 +92,7 @@ class Selectors:
         else:
             yield "remove `monitoring.labels`"
 
-    def _list_obstacles(self, server: PrometheusServer, kinds: Collection[str]) -> Iterator[str]:
+    def _list_blockers(self, server: PrometheusServer, kinds: Collection[str]) -> Iterator[str]:
         """Yield the fix for each setting that no label on the objects overcomes."""
         for kind in kinds:
             if _get_field(kind) not in server.spec:
@@ -118,7 +118,7 @@ def _get_field(kind: str, subject: str = "") -> str:
 
 
 def _get_requirements(server: PrometheusServer, kind: str) -> Sequence[Requirement]:
-    """Return none for a null selector, which is an obstacle of its own."""
+    """Return none for a null selector, which is a blocker of its own."""
     return _parse_selector(server.spec.get(_get_field(kind)) or {})
 
 

@@ -67,7 +67,9 @@ class AdvanceCaRotation(Operation):
 
     def probe(self, context: OperationContext) -> Probe:
         stage = get_rotation_stage(context.connections.talos_secrets, self.ca_name)
-        return Found({"turn": stage}) if stage == self.stage else Absent(f"CA rotation stage: {stage}")
+        return (
+            Found.with_details(turn=stage) if stage == self.stage else Absent(f"CA rotation stage: {stage}")
+        )
 
     def perform(self, context: OperationContext) -> Result:
         try:
@@ -80,7 +82,7 @@ class AdvanceCaRotation(Operation):
             else _reissue_kubeconfig(context, bundle)
         )
         context.secret_store.update({TALOS_SECRETS: bundle.to_yaml(), **credentials})
-        return {"turn": self.stage}
+        return Result(details={"turn": self.stage})
 
 
 def _reissue_talosconfig(context: OperationContext, bundle: SecretsBundle) -> dict[str, Secret[str]]:
@@ -232,7 +234,7 @@ class UpdateMachineCas(Operation):
         config = replace(stored, ca=trusted, certificate=key_pair.certificate, key=key_pair.key)
         try:
             with context.connections.reach.talos(self.address, config, timeout_s=PROBE_TIMEOUT_S) as client:
-                return Found({"version": client.talos_version()})
+                return Found.with_details(version=client.talos_version())
         except TalosError as error:
             if error.certificate_rejected:
                 return Absent("the Talos API is not using the new certificates yet")

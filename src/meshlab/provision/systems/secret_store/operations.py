@@ -11,7 +11,7 @@ from meshlab.provision.plan.settings import setting
 from meshlab.provision.state.connections import TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.exported import Export
-from meshlab.provision.systems.interface import Operation
+from meshlab.provision.systems.interface import ActionOperation, Operation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.talos.cluster_operations import diff_client_certificate_expiry
 
@@ -31,13 +31,13 @@ class TalosSecrets(Operation):
 
     def probe(self, context: OperationContext) -> Probe:
         stored = context.secret_store.get(TALOS_SECRETS)
-        return Absent() if stored is None else Found({"kept": TALOS_SECRETS})
+        return Absent() if stored is None else Found(Result(stored_secret=TALOS_SECRETS))
 
     def perform(self, context: OperationContext) -> Result:
         from meshlab.live.talos.secrets_bundle import SecretsBundle
 
         context.secret_store.put(TALOS_SECRETS, SecretsBundle.generate().to_yaml())
-        return {"kept": TALOS_SECRETS}
+        return Result(stored_secret=TALOS_SECRETS)
 
 
 @dataclass(kw_only=True)
@@ -71,7 +71,8 @@ class AdminTalosconfig(Operation):
             (FieldDiff("talosconfig endpoint list", current, desired),) if current != desired else ()
         )
         return Found(
-            {"kept": TALOSCONFIG}, (*diff_client_certificate_expiry(stored.certificate), *endpoint_diff)
+            Result(stored_secret=TALOSCONFIG),
+            (*diff_client_certificate_expiry(stored.certificate), *endpoint_diff),
         )
 
     def perform(self, context: OperationContext) -> Result:
@@ -81,7 +82,7 @@ class AdminTalosconfig(Operation):
             context.connections.talos_secrets, context.cluster, endpoints=self.endpoints, nodes=self.endpoints
         )
         context.secret_store.put(TALOSCONFIG, config.to_yaml(), replace=True)
-        return {"kept": TALOSCONFIG}
+        return Result(stored_secret=TALOSCONFIG)
 
 
 @dataclass(kw_only=True)
@@ -97,16 +98,16 @@ class ArchiveSecrets(Operation):
 
     def probe(self, context: OperationContext) -> Probe:
         names = self._list_active_names(context)
-        return Found({"names": list(names)}) if names else Absent("no secrets left to archive")
+        return Found.with_details(names=list(names)) if names else Absent("no secrets left to archive")
 
     def perform(self, context: OperationContext) -> Result:
         # This operation is used only for removal, which calls `undo`.
-        return {}
+        return Result()
 
     def undo(self, context: OperationContext) -> Result:
         assert context.journal is not None
         context.secret_store.retire(self._list_active_names(context), context.journal.read_generation())
-        return {}
+        return Result()
 
     def _list_active_names(self, context: OperationContext) -> tuple[str, ...]:
         prefixes = ("",) if self.prefixes is None else tuple(self.prefixes)
@@ -115,7 +116,7 @@ class ArchiveSecrets(Operation):
 
 
 @dataclass(kw_only=True)
-class AdoptResources(Operation):
+class AdoptResources(ActionOperation):
     """Record existing resources as owned. No live system is changed."""
 
     name = "strongbox.adopt"
@@ -124,12 +125,9 @@ class AdoptResources(Operation):
 
     uids: list[str]
 
-    def probe(self, context: OperationContext) -> Probe:
-        return Absent()
-
     def perform(self, context: OperationContext) -> Result:
         context.ownership.record(self.uids)
-        return {"adopted_uids": list(self.uids)}
+        return Result(details={"adopted_uids": list(self.uids)})
 
 
 OPERATIONS = (

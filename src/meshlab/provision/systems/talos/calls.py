@@ -48,7 +48,9 @@ def translate_talos_errors(action: str, *, mutating: bool = False) -> Iterator[N
     try:
         yield
     except NoRouteError as error:
-        raise StepFailed(f"{action}: {error}", "unknown" if mutating else "retry", silent=True) from None
+        raise StepFailed(
+            f"{action}: {error}", "unknown" if mutating else "retry", unresponsive=True
+        ) from None
     except TalosError as error:
         reaction: Reaction = "stop"
         if error.outcome_unknown:
@@ -57,7 +59,7 @@ def translate_talos_errors(action: str, *, mutating: bool = False) -> Iterator[N
             reaction = "retry"
         unresponsive = error.code in UNRESPONSIVE_CODES
         message = f"no response from {error.node}" if unresponsive and not mutating else f"{action}: {error}"
-        raise StepFailed(message, reaction, silent=unresponsive) from None
+        raise StepFailed(message, reaction, unresponsive=unresponsive) from None
 
 
 @dataclass(frozen=True)
@@ -82,7 +84,7 @@ def query_version(context: OperationContext, address: str, *, maintenance: bool)
         with context.connections.talos(address, maintenance=maintenance, timeout_s=PROBE_TIMEOUT_S) as client:
             return VersionReply(client.talos_version())
     except NoRouteError as error:
-        raise StepFailed(str(error), "retry", silent=True) from None
+        raise StepFailed(str(error), "retry", unresponsive=True) from None
     except TalosError as error:
         return VersionReply(refusal=error.message if error.certificate_rejected else "")
 
@@ -149,10 +151,10 @@ def list_etcd_members(
         with context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client:
             return client.etcd_member_list(query_local=True)
     except NoRouteError as error:
-        raise StepFailed(str(error), "retry", silent=True) from None
+        raise StepFailed(str(error), "retry", unresponsive=True) from None
     except TalosError as error:
         if require_response and error.code in UNRESPONSIVE_CODES:
-            raise StepFailed(f"no response from etcd on {address}", "retry", silent=True) from None
+            raise StepFailed(f"no response from etcd on {address}", "retry", unresponsive=True) from None
         return []
 
 

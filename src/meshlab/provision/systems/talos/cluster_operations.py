@@ -66,7 +66,7 @@ class ReadyToBootstrap(WaitOperation):
         }
         if unready:
             return Absent(f"etcd on {', '.join(unready)} is not ready: " + ", ".join(unready.values()))
-        return Found({"etcd": states})
+        return Found.with_details(etcd=states)
 
 
 @dataclass(kw_only=True)
@@ -116,7 +116,7 @@ class BootstrapEtcd(Operation):
                 "needs-you",
             )
         if clusters:
-            return Found({"members": max(len(members) for members in members_by_node.values())})
+            return Found.with_details(members=max(len(members) for members in members_by_node.values()))
         states = {address: read_etcd_state(context, address) for address in addresses}
         if all(state == "Preparing" for state in states.values()):
             return Absent("etcd is not bootstrapped yet")
@@ -142,7 +142,7 @@ class BootstrapEtcd(Operation):
 
     def _check_bootstrapped(self, context: OperationContext) -> Probe:
         members = list_etcd_members(context, self.address)
-        return Found({"members": len(members)}) if members else Absent("no etcd member is listed yet")
+        return Found.with_details(members=len(members)) if members else Absent("no etcd member is listed yet")
 
     def absence_proves_no_effect(self, context: OperationContext) -> bool:
         # The probe returns Absent only if every control-plane node is awaiting bootstrap and lists no members.
@@ -204,7 +204,7 @@ class WaitForEtcdVoters(WaitOperation):
             context.connections.talos(next(iter(ids_by_node)), timeout_s=PROBE_TIMEOUT_S) as client,
         ):
             leader = int(client.etcd_status().leader)
-        return Found({"voters": expected_count}) if leader else Absent("etcd has no leader yet")
+        return Found.with_details(voters=expected_count) if leader else Absent("etcd has no leader yet")
 
 
 def diff_client_certificate_expiry(certificate: str) -> tuple[FieldDiff, ...]:
@@ -252,7 +252,7 @@ class RemoveEtcdMember(Operation):
         _, member = self._find_member(context)
         if member is None:
             return Absent("not an etcd member")
-        return Found({"member": format_member_id(member)})
+        return Found.with_details(member=format_member_id(member))
 
     def _find_member(self, context: OperationContext) -> tuple[str, Any]:
         """Return the address of a node with quorum, and the step's member, or None if it is not listed.
@@ -272,7 +272,7 @@ class RemoveEtcdMember(Operation):
             # An empty name would match any member that has not started yet.
             return peer_address, find_member(members, self.machine or None, self.address)
         raise StepFailed(
-            f"{self.step.title}: cannot list etcd members; quorum may be lost", "retry", silent=True
+            f"{self.step.title}: cannot list etcd members; quorum may be lost", "retry", unresponsive=True
         )
 
     def perform(self, context: OperationContext) -> Result:
@@ -283,13 +283,13 @@ class RemoveEtcdMember(Operation):
 
     def _remove_member(self, context: OperationContext, peer_address: str, member: Any) -> Result:
         if member is None:
-            return {}
+            return Result()
         with (
             translate_talos_errors(self.step.title, mutating=True),
             context.connections.talos(peer_address) as client,
         ):
             client.etcd_remove_member(member.id)
-        return {"member": format_member_id(member)}
+        return Result(details={"member": format_member_id(member)})
 
 
 @dataclass(kw_only=True)
@@ -297,11 +297,9 @@ class RejoinEtcd(RemoveEtcdMember):
     """Wipe a non-voting node's etcd data and reboot it, so that it rejoins."""
 
     name = "talos.rejoin"
+    restarts_machines = True
     repeatable = True
     destroys = Destroys.EPHEMERAL
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), restarts=self.list_machines())
 
     def permissions(self) -> set[Permission]:
         return set(DATA_READ_PERMISSIONS)
@@ -310,14 +308,14 @@ class RejoinEtcd(RemoveEtcdMember):
         _, member = self._find_member(context)
         if member is None or member.is_learner:
             return Absent("not an etcd member" if member is None else "still an etcd learner")
-        return Found({"member": format_member_id(member)})
+        return Found.with_details(member=format_member_id(member))
 
     def perform(self, context: OperationContext) -> Result:
         address = self.address
         if read_etcd_state(context, address) != "Preparing":  # Preparing means already wiped and joining
             peer_address, member = self._find_member(context)
             if member is not None and not member.is_learner:  # promoted since the probe
-                return {"member": format_member_id(member)}
+                return Result(details={"member": format_member_id(member)})
             # Remove the member first, so that it cannot be promoted between the check and the wipe.
             self._remove_member(context, peer_address, member)
             with (
@@ -357,7 +355,7 @@ class FetchKubeconfig(Operation):
             return Absent()
         return Found(
             # `kept` names the entry in the secret store.
-            {"kept": KUBECONFIG},
+            Result(stored_secret=KUBECONFIG),
             diff_client_certificate_expiry(Credentials.read(stored).certificate),
         )
 
@@ -365,7 +363,7 @@ class FetchKubeconfig(Operation):
         def fetch() -> Probe:
             with translate_talos_errors(self.step.title), context.connections.talos(self.address) as client:
                 context.secret_store.put(KUBECONFIG, client.kubeconfig(), replace=True)
-            return Found({"kept": KUBECONFIG})
+            return Found(Result(stored_secret=KUBECONFIG))
 
         return context.wait_until(
             lambda: tolerate_transient_errors(fetch), context.target.timeouts.kubernetes_api, self.step.title
@@ -419,13 +417,13 @@ class WaitForMesh(WaitOperation):
             return Absent("KubeSpan peers up: " + ", ".join(incomplete))
         if stale_route := describe_stale_route(context, machines):
             return Absent(stale_route)
-        return Found({"tunnels": len(machines) * (len(machines) - 1)})
+        return Found.with_details(tunnels=len(machines) * (len(machines) - 1))
 
 
 def with_discovery_delay(context: OperationContext, steps: Iterable[Step]) -> OperationContext:
     """Return a context whose waits outlast a stale discovery record, if the steps join machines through KubeSpan."""
     for step in steps:
-        if step.operation == WaitForMesh.name:
+        if step.runs(WaitForMesh):
             machines = WaitForMesh.from_step(step).machines
             return context.with_changes(explain_delay=partial(describe_stale_route, machines=machines))
     return context

@@ -21,7 +21,7 @@ from meshlab.live.talos.setting_effects import SettingEffect
 from meshlab.live.talos.system_volumes import list_runtime_partitions
 from meshlab.live.talos.volume_formats import read_volume_formats
 from meshlab.model import Topology
-from meshlab.provision.plan.declaration import Declaration
+from meshlab.provision.plan.declaration import ConfigChange, Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.machine_settings import (
@@ -36,6 +36,7 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.exported import Export
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed, Unreachable
+from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.talos import exporting
 from meshlab.provision.systems.talos.calls import (
     PROBE_TIMEOUT_S,
@@ -106,12 +107,14 @@ class WaitForMaintenanceMode(MachineOperation, WaitOperation):
         if context.connections.talosconfig is not None:
             authenticated = query_version(context, address, maintenance=False)
         if authenticated:
-            return Found({"version": authenticated.version, "configured": True})
+            return Found(MachineResult(configured=True, details={"version": authenticated.version}))
         if insecure := query_version(context, address, maintenance=True):
-            result = {"version": insecure.version, "configured": False}
+            message = ""
             if self.disks:
-                result["said"] = guard_disks(context, self.disks, read_maintenance_disks(context, address))
-            return Found(result)
+                message = guard_disks(context, self.disks, read_maintenance_disks(context, address))
+            return Found(
+                MachineResult(configured=False, message=message, details={"version": insecure.version})
+            )
         return explain_unreachable(context, address, authenticated, insecure)
 
 
@@ -124,7 +127,7 @@ class ResetMachine(MachineOperation):
     destroys_when_undone = Destroys.SYSTEM_VOLUMES
 
     def probe(self, context: OperationContext) -> Probe:
-        return _probe_config(context, self.address, lambda: Found({"configured": True}))
+        return _probe_config(context, self.address, lambda: Found(MachineResult(configured=True)))
 
     def perform(self, context: OperationContext) -> Result:
         raise StepFailed(f"{self.step.title}: this step can only reset a machine")
@@ -197,12 +200,12 @@ class ApplyConfiguration(MachineOperation):
         return replace(
             super().declare(),
             launched_by=self.launched_by,
-            nodes=(self.node,),
-            install_disks={hostname: disk},
             erases=(f"{disk} on {hostname}",),
-            is_unchecked=self.unchecked,
-            reboots=bool(self.may_reboot),
             restarts=(hostname,) if self.may_reboot else (),
+            config=ConfigChange(
+                nodes=(self.node,), install_disks={hostname: disk}, is_unchecked=self.unchecked
+            ),
+            disruption=Disruption(reboots=bool(self.may_reboot)),
         )
 
     def render(self, topology: Topology) -> str:
@@ -264,9 +267,9 @@ class ApplyConfiguration(MachineOperation):
         try:
             if is_installing(context, self.address):
                 return Absent(f"Talos is being installed on {self.address}", _INSTALL_HINT)
-            return Found({"configured": True}, self.read_config_diffs(context))
+            return Found(MachineResult(configured=True), self.read_config_diffs(context))
         except StepFailed as error:
-            if not error.silent:
+            if not error.unresponsive:
                 raise
             return Unreachable(str(error))  # it became unreachable between two requests
 
@@ -284,8 +287,8 @@ class ApplyConfiguration(MachineOperation):
             lambda: self._check_reachable(context), timeouts.machine_running, self.step.title
         )
         reboot = TrackedReboot(self.step, self.address)
-        notice: Result = {}
-        if not state["configured"]:
+        notice = Result()
+        if not state.read_as(MachineResult).configured:
             self._install(context)
         elif diffs := self.read_config_diffs(context):
             self._require_same_install_disk(context, diffs)
@@ -298,7 +301,7 @@ class ApplyConfiguration(MachineOperation):
             timeouts.machine_running,
             self.step.title,
         )
-        return result | notice
+        return result.merge(notice)
 
     def _require_same_install_disk(self, context: OperationContext, diffs: Sequence[FieldDiff]) -> None:
         """Refuse to send another install disk to a machine that is being installed."""
@@ -311,10 +314,10 @@ class ApplyConfiguration(MachineOperation):
         """Return the part of the result that tells of changes that wait for a reboot."""
         if is_staged:
             command = f"meshlab apply --reboot {self.node.hostname}"
-            return {"staged": True, "said": f"the new config takes effect after `{command}`"}
+            return Result(message=f"the new config takes effect after `{command}`", details={"staged": True})
         if not self.may_reboot and any(edit.effect == SettingEffect.NEXT_BOOT for edit in diffs):
-            return {"said": "some new settings take effect only after `meshlab apply --reboot`"}
-        return {}
+            return Result(message="some new settings take effect only after `meshlab apply --reboot`")
+        return Result()
 
     def pending_edits(self, context: OperationContext) -> tuple[FieldDiff, ...]:
         """Return the pending diffs. If none is disruptive, they are later applied in no-reboot mode."""
@@ -334,9 +337,9 @@ class ApplyConfiguration(MachineOperation):
     def _check_reachable(self, context: OperationContext) -> Probe:
         address = self.address
         if authenticated := query_version(context, address, maintenance=False):
-            return Found({"configured": True})
+            return Found(MachineResult(configured=True))
         if insecure := query_version(context, address, maintenance=True):
-            return Found({"configured": False})
+            return Found(MachineResult(configured=False))
         if authenticated.refusal and insecure.refusal:
             raise StepFailed(
                 explain_unreachable(context, address, authenticated, insecure).reason, "needs-you"

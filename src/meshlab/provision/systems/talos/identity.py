@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from meshlab.live.errors import NoRouteError
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
+from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S
 
 
@@ -53,16 +54,16 @@ def resolve_fingerprint(
     if not launch_steps:
         fingerprint = read_fingerprint(context, address)
         if not fingerprint:
-            raise StepFailed(f"no response from {address}", "retry", silent=True)
+            raise StepFailed(f"no response from {address}", "retry", unresponsive=True)
         require_approved(context, machine, fingerprint)
         return fingerprint
-    instance = str(context.require_result(launch_steps[0])["id"])
+    instance = context.require_result(launch_steps[0]).resource_id
     result = context.wait_until(
         lambda: _read_console_fingerprint(context, instance, address),
         context.target.timeouts.machine_maintenance,
         description,
     )
-    return str(result["fingerprint"])
+    return result.read_as(MachineResult).fingerprint
 
 
 def _read_console_fingerprint(context: OperationContext, instance: str, address: str) -> Probe:
@@ -82,4 +83,4 @@ def _read_console_fingerprint(context: OperationContext, instance: str, address:
     fingerprint = parse_console_fingerprint(text)
     if not fingerprint:
         return Absent(f"the EC2 console of {instance} shows no fingerprint yet; {hint}")
-    return Found({"fingerprint": fingerprint})
+    return Found(MachineResult(fingerprint=fingerprint))

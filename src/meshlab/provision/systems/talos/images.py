@@ -46,11 +46,11 @@ class ImageVersion(MachineOperation):
             image = read_config_value(client, self.config_path)
         desired = self._get_desired_image(image)
         if not image and self.config_path == INSTALLER_IMAGE_PATH:
-            return Found({"said": "the machine config names no installer image"})
+            return Found(Result(message="the machine config names no installer image"))
         if not image:
             return Absent(f"the machine config does not set {self.config_path}")
         return Found(
-            {"image": image},
+            Result(details={"image": image}),
             () if image == desired else (FieldDiff(self.config_path, image, desired),),
         )
 
@@ -72,7 +72,7 @@ class ImageVersion(MachineOperation):
                 edited = with_scalar(config, path, desired)
                 self.prepare(client, desired, context)
                 client.apply_configuration(edited, mode="no-reboot")
-        return {"image": desired}
+        return Result(details={"image": desired})
 
 
 def read_config_value(client: Any, path: str, config: Secret[str] | None = None) -> str:

@@ -231,7 +231,7 @@ class VerifyExtensions(MachineOperation, WaitOperation):
             problem = f"the machine does not run {', '.join(missing)}"
         else:
             summary = f"runs {running}" if running else "runs no extensions"
-            return Found({"extensions": list(running.names), "schematic": running.schematic, "said": summary})
+            return Found.with_details(summary, extensions=list(running.names), schematic=running.schematic)
         raise StepFailed(
             f"{self.step.title}: {problem}. Compare with `talosctl get extensions`, install an image with the right"
             " extensions or run `talosctl rollback`, then resume",

@@ -2,12 +2,12 @@
 
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 from meshlab.live.talos.config_schema.minors import get_nearest_minor
 from meshlab.live.talos.extensions import read_extensions
-from meshlab.provision.plan.declaration import Declaration
+from meshlab.provision.plan.declaration import Disruption
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.step import Step
 from meshlab.provision.plan.traits import Trait
@@ -56,7 +56,7 @@ class TrackedReboot:
             self.step.title,
         )
         downtime_s = round(time.monotonic() - started_at, 2)
-        return result | {"away_s": downtime_s}
+        return result.merge(Result(details={"away_s": downtime_s}))
 
     def read_boot_id(self, context: OperationContext) -> str:
         with (
@@ -75,7 +75,7 @@ class TrackedReboot:
         boot_id = self.read_boot_id(context)
         if boot_id == old_boot_id:
             return Absent("the node has not rebooted yet")
-        return Found({"boot_id": boot_id})
+        return Found.with_details(boot_id=boot_id)
 
     def _get_recorded_boot_id(self, context: OperationContext) -> str:
         """Return the boot ID that the last unfinished attempt wrote to the journal; empty if none."""
@@ -96,11 +96,10 @@ class RebootMachine(MachineOperation):
     """Reboot a machine, and wait until its Talos API is back."""
 
     name = "talos.reboot"
+    restarts_machines = True
+    disruption = Disruption(reboots=True)
     traits = Trait.RUNS_WITHOUT_STATE
     destroys = Destroys.POD_SCRATCH
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), reboots=True, restarts=self.list_machines())
 
     def probe(self, context: OperationContext) -> Probe:
         return TrackedReboot(self.step, self.address).probe(context)
@@ -167,9 +166,9 @@ class StageTalosUpgrade(_UpgradePhase):
     def probe(self, context: OperationContext) -> Probe:
         running = self._read_running_version(context)
         if self._is_upgraded(context, running):
-            return Found({"version": running})
+            return Found.with_details(version=running)
         if not supports_staged_upgrade(running):
-            return Found({"version": running, "said": f"Talos {running} installs upgrades during the reboot"})
+            return Found.with_details(f"Talos {running} installs upgrades during the reboot", version=running)
         return Absent(f"the node runs Talos {running}")
 
     def perform(self, context: OperationContext) -> Result:
@@ -177,7 +176,7 @@ class StageTalosUpgrade(_UpgradePhase):
         with translate_talos_errors(self.step.title, mutating=True), self.connect(context) as client:
             image = self._select_installer(client)
             client.upgrade(image, timeout_s=context.target.timeouts.machine_running)
-        return {"image": image}
+        return Result(details={"image": image})
 
 
 @dataclass(kw_only=True)
@@ -189,15 +188,14 @@ class UpgradeTalos(_UpgradePhase):
     """
 
     name = "talos.upgrade"
+    restarts_machines = True
+    disruption = Disruption(upgrades="talos")
     destroys = Destroys.POD_SCRATCH
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), upgrades="talos", restarts=self.list_machines())
 
     def probe(self, context: OperationContext) -> Probe:
         running = self._read_running_version(context)
         if self._is_upgraded(context, running):
-            return Found({"version": running})
+            return Found.with_details(version=running)
         if isinstance(TrackedReboot(self.step, self.address).probe(context), Found):
             context.report_progress(ROLLBACK_NOTE)  # lets an explicit resume try again
             raise StepFailed(
@@ -212,7 +210,7 @@ class UpgradeTalos(_UpgradePhase):
         result = TrackedReboot(self.step, self.address).perform(context, self._boot_new_version)
         probe = self.probe(context)
         assert isinstance(probe, Found)  # any other version is a failure
-        return result | probe.result
+        return result.merge(probe.result)
 
     def _boot_new_version(self, client: Any) -> None:
         image = self._select_installer(client)  # also refuses what an earlier release has staged
@@ -238,12 +236,12 @@ class ForfeitEtcdLeadership(MachineOperation):
         ):
             status = client.etcd_status()
             if len(client.etcd_member_list(query_local=True)) == 1:
-                return Found({"said": "etcd has no other member"})
+                return Found(Result(message="etcd has no other member"))
         return Absent("the node is the etcd leader") if status.leader == status.member_id else Found()
 
     def perform(self, context: OperationContext) -> Result:
         with translate_talos_errors(self.step.title), self.connect(context) as client:
-            return {"leads_now": client.etcd_forfeit_leadership()}
+            return Result(details={"leads_now": client.etcd_forfeit_leadership()})
 
 
 def supports_staged_upgrade(version: str) -> bool:

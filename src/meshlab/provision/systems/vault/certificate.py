@@ -56,12 +56,14 @@ class ReloadVaultCertificate(WaitsOnVault):
         if not served_pem:
             return Absent(f"{self.pods[0]} is not running yet")
         if _is_same_certificate(served_pem, stored_pem):
-            return Found({"until": f"{expiry(served_pem):%Y-%m-%d}"}, diff_certificate_expiry(stored_pem))
+            return Found(
+                Result(details={"until": f"{expiry(served_pem):%Y-%m-%d}"}),
+                diff_certificate_expiry(stored_pem),
+            )
         expiry_date = f"{expiry(served_pem):%Y-%m-%d}"
         description = f"{self.pods[0]} serves an outdated certificate, which expires on {expiry_date}"
         return Found(
-            {},
-            (
+            differs=(
                 FieldDiff(
                     "served certificate", f"expires on {expiry_date}", "latest certificate", description
                 ),
@@ -105,7 +107,7 @@ class ReloadVaultCertificate(WaitsOnVault):
         def reload_if_outdated() -> Probe:
             served_pem = self._fetch_served_certificate(context)
             if _is_same_certificate(served_pem, stored_pem):
-                return Found({"until": f"{expiry(stored_pem):%Y-%m-%d}"})
+                return Found.with_details(until=f"{expiry(stored_pem):%Y-%m-%d}")
             if not served_pem:
                 return Absent(f"{pod} is not running yet")
             with translate_kubernetes_errors(self.step.title):

@@ -94,17 +94,19 @@ class ConfigureVault(VaultOperation):
 
     def probe(self, context: OperationContext) -> Probe:
         if not keys.has_token(context.target, context.secret_store):
-            return Found({"note": "not checked: the root token is revoked"})
+            return Found.with_details(note="not checked: the root token is revoked")
         with connect_to_active(context, self.pods) as client, translate_vault_errors(self.step.title):
             return (
-                Found({}, tuple(self.find_differences(client, context))) if self.exists(client) else Absent()
+                Found(differs=tuple(self.find_differences(client, context)))
+                if self.exists(client)
+                else Absent()
             )
 
     def perform(self, context: OperationContext) -> Result:
         with connect_to_active(context, self.pods) as client, translate_vault_errors(self.step.title):
             self.configure(client, context)
         context.ownership.record(_format_uid(kind, name) for kind, name in self.get_resource_names().items())
-        return {}
+        return Result()
 
 
 def _format_uid(kind: str, name: str) -> str:
@@ -378,7 +380,7 @@ class RevokeRoot(VaultOperation):
             if client.has_valid_token():  # an operator may have revoked it
                 client.revoke_self()
         context.secret_store.put(ROOT_REVOKED, Secret("yes", name=ROOT_REVOKED))
-        return {}
+        return Result()
 
 
 OPERATIONS = (ConfigureAutopilot, EnableAudit, WriteVaultPolicy, EnableKvEngine, KubernetesAuth, RevokeRoot)

@@ -2,12 +2,11 @@
 
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from meshlab.live import permission
 from meshlab.live.secret import Secret
 from meshlab.provision.manifests import vault as manifests
-from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.state.journal import JournalError
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind, find_open_intent
@@ -87,9 +86,6 @@ class InitializeVault(WaitsOnVault):
     def name_resource(self) -> str:
         return "Vault's root token and key shares"
 
-    def declare(self) -> Declaration:
-        return replace(super().declare(), seal=self.seal)
-
     def export(self, export: Export) -> None:
         unseals_itself = self.seal != "shamir"
         kind = "recovery" if unseals_itself else "key"
@@ -125,7 +121,7 @@ class InitializeVault(WaitsOnVault):
             initialized_pod = next((pod for pod, is_initialized in states.items() if is_initialized), "")
             self._require_specified_seal(context, initialized_pod)
         if has_keys and any(states.values()):
-            return Found({"pods": self.pods})
+            return Found.with_details(pods=self.pods)
         if any(states.values()):
             if self._was_reply_lost(context) and not self._was_unsealed(context, states):
                 return Absent(_INIT_REPLY_LOST_MESSAGE)
@@ -214,7 +210,7 @@ class InitializeVault(WaitsOnVault):
             initialized = any(states.values())
             if connection_error or (require_empty and initialized):
                 return Absent(connection_error or "Vault pods are restarting with an empty data directory")
-            return Found({"initialised": initialized})
+            return Found.with_details(initialised=initialized)
 
         timeout_s = context.target.timeouts.pods_running
         return bool(self.wait_until(context, check, timeout_s)["initialised"])
@@ -240,7 +236,7 @@ class InitializeVault(WaitsOnVault):
             client.initialize(
                 store_keys, shares=self.shares, threshold=self.threshold, auto_unseal=auto_unseal
             )
-        return {"pods": self.pods, "shares": self.shares, "threshold": self.threshold}
+        return Result(details={"pods": self.pods, "shares": self.shares, "threshold": self.threshold})
 
     def absence_proves_no_effect(self, context: OperationContext) -> bool:
         # Absent means that every pod reported being uninitialised and that no keys are stored.

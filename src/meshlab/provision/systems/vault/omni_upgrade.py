@@ -60,7 +60,7 @@ class KeepUnsealed(VaultOperation, FollowsUpgrade):
             return f"{', '.join(unavailable)} sealed or unreachable" if unavailable else ""
 
         self.wait_for_upgrade(context, unseal)
-        return {"unsealed": unsealed_pods}
+        return Result(details={"unsealed": unsealed_pods})
 
 
 OPERATIONS = (KeepUnsealed,)

@@ -79,10 +79,12 @@ def translate_vault_errors(activity: str) -> Iterator[None]:
     except VaultError as error:
         unreachable = error.kind == "unreachable"
         raise StepFailed(
-            f"{activity}: {error}", reactions.get(error.kind, "stop"), silent=unreachable
+            f"{activity}: {error}", reactions.get(error.kind, "stop"), unresponsive=unreachable
         ) from None
     except KubernetesError as error:
-        raise StepFailed(f"{activity}: {error}", "retry", silent=is_transient_status(error.status)) from None
+        raise StepFailed(
+            f"{activity}: {error}", "retry", unresponsive=is_transient_status(error.status)
+        ) from None
 
 
 def fetch_health(context: OperationContext, pod: str) -> Health:
@@ -131,9 +133,9 @@ def _find_active_pod(context: OperationContext, pods: list[str]) -> str:
             if fetch_health(context, pod).active:
                 return pod
         except StepFailed as error:
-            any_unreachable = any_unreachable or error.silent
+            any_unreachable = any_unreachable or error.unresponsive
     if any_unreachable:
-        raise StepFailed("no reachable Vault pod is active", "retry", silent=True)
+        raise StepFailed("no reachable Vault pod is active", "retry", unresponsive=True)
     raise StepFailed("no Vault pod is active", "retry")
 
 
@@ -178,7 +180,7 @@ class WaitForVaultListening(WaitsOnVault, WaitOperation):
     def check(self, context: OperationContext) -> Probe:
         context.require_present(*self.step.reads)
         codes = {pod: fetch_health(context, pod).code for pod in self.pods}
-        return Found({"codes": codes})
+        return Found.with_details(codes=codes)
 
 
 @dataclass(kw_only=True)
@@ -201,9 +203,9 @@ class UnsealVault(WaitsOnVault):
         try:
             status = fetch_health(context, self.pods[0])
         except StepFailed as error:
-            return Unreachable(str(error)) if error.silent else Absent(str(error))
+            return Unreachable(str(error)) if error.unresponsive else Absent(str(error))
         if status.initialized and not status.sealed:
-            return Found({"pod": self.pods[0]})
+            return Found.with_details(pod=self.pods[0])
         return (
             Absent("sealed")
             if status.initialized
@@ -227,7 +229,7 @@ class UnsealVault(WaitsOnVault):
                         submit_unseal_keys(client, [keys.get_current_keys(context.secret_store).shares])
             except StepFailed as error:
                 # A pod rejects keys until it has learned of the init from the leader, so retry.
-                return Absent(str(error), "" if error.silent else _NO_LEADER_HINT)
+                return Absent(str(error), "" if error.unresponsive else _NO_LEADER_HINT)
             return self.probe(context)
 
         return self.wait_until(context, try_unseal, context.target.timeouts.vault_voters)
@@ -335,7 +337,7 @@ class RestartVaultPod(WaitsOnVault):
         def check_restarted() -> Probe:
             if get_uid() in ("", old_uid):
                 return Absent(f"{pod} has not restarted yet")
-            return Found({"code": fetch_health(context, pod).code})
+            return Found.with_details(code=fetch_health(context, pod).code)
 
         return self.wait_until(
             context, lambda: tolerate_transient_errors(check_restarted), context.target.timeouts.pods_running
@@ -379,7 +381,7 @@ class WaitForVaultVoters(WaitsOnVault, WaitOperation):
             )
         if not state.healthy:
             return Absent("Vault autopilot is not reporting healthy yet")
-        return Found({"voters": list(state.voters), "failure_tolerance": state.failure_tolerance})
+        return Found.with_details(voters=list(state.voters), failure_tolerance=state.failure_tolerance)
 
 
 def fetch_autopilot_state(

@@ -76,11 +76,10 @@ class Rekey(VaultOperation):
                     raise
                 reason = "the Vault leader changed, which cancelled the rekey"
                 raise StepFailed(f"{self.step.title}: {error}; {reason}", "retry") from None
-        return {
-            "shares": self.shares,
-            "threshold": self.threshold,
-            "said": f"any {self.threshold} of the {self.shares} new key shares unlock Vault",
-        }
+        return Result(
+            message=f"any {self.threshold} of the {self.shares} new key shares unlock Vault",
+            details={"shares": self.shares, "threshold": self.threshold},
+        )
 
     def _rekey(self, context: OperationContext, rekey: RekeyClient) -> None:
         store = context.secret_store

@@ -103,7 +103,7 @@ class UpdateVaultPod(RestartForSealMigration):
         return super().permissions() | _READ_PERMISSIONS
 
     def probe(self, context: OperationContext) -> Probe:
-        return Found({}, (_OUTDATED,))  # a pod that was already replaced may still be sealed
+        return Found(differs=(_OUTDATED,))  # a pod that was already replaced may still be sealed
 
     def _has_outdated_template(self, context: OperationContext) -> bool:
         return self.pod in _Servers.read(context).list_outdated()
@@ -127,7 +127,7 @@ class ReplaceStoppedVaultPod(Operation):
         return allow_kubernetes("delete", "pods", NAMESPACE, self.pod) | _READ_PERMISSIONS
 
     def probe(self, context: OperationContext) -> Probe:
-        return Found({}, (_OUTDATED,))
+        return Found(differs=(_OUTDATED,))
 
     def perform(self, context: OperationContext) -> Result:
         def replace_pod() -> Probe:
@@ -188,20 +188,20 @@ def _add_rollout(builder: PlanBuilder, context: OperationContext) -> None:
     if stopped:
         caution = _NO_SNAPSHOT_CAUTION if changes_image and not running else ""
         _add_replacements(builder, steps[PODS_STEP], stopped, caution)
-    obstacle = _find_obstacle(builder, context, servers, desired["replicas"]) if running else ""
+    blocker = _find_blocker(builder, context, servers, desired["replicas"]) if running else ""
     step = steps[STATEFUL_SET_STEP]
     runs_other_image = running and any(current.reference != image.reference for current in images_on_data)
     # The image reaches the data if this plan puts it in the template, or restarts the pods with an earlier change.
-    if runs_other_image and (changes_image or not obstacle):
+    if runs_other_image and (changes_image or not blocker):
         _add_snapshot(builder, context, servers, (image, *images_on_data))
         if changes_image:  # from then on, any pod that is recreated runs the new image
             step = replace(step, needs=(*step.needs, SNAPSHOT_STEP))
-    if obstacle:
+    if blocker:
         step = replace(
-            step, caution=f"the pod template of {', '.join(running)} stays outdated, because {obstacle}"
+            step, caution=f"the pod template of {', '.join(running)} stays outdated, because {blocker}"
         )
     builder.steps[builder.steps.index(steps[STATEFUL_SET_STEP])] = step
-    if not obstacle:
+    if not blocker:
         _add_updates(builder, servers, running)
 
 
@@ -258,7 +258,7 @@ def describe_deferred_rollout(plan: Plan) -> str:
     return next((step.caution for step in plan if step.id == STATEFUL_SET_STEP), "")
 
 
-def _find_obstacle(builder: PlanBuilder, context: OperationContext, servers: _Servers, replicas: int) -> str:
+def _find_blocker(builder: PlanBuilder, context: OperationContext, servers: _Servers, replicas: int) -> str:
     """Return why running pods must not restart in this plan. A refusal by the guard would also block repairs."""
     if replicas < _MIN_REPLICAS:
         return f"a restart would interrupt Vault: {_MANUAL_UPDATE}"

@@ -143,7 +143,7 @@ class WaitForSnapshots(PodWatchingOperation, WaitOperation):
                 return Absent(
                     f"the latest snapshot of {pod} is {humanize_duration(age_s)} old; check the pod's log"
                 )
-        return Found({"newest": newest})
+        return Found.with_details(newest=newest)
 
     def _read_latest_record(self, context: OperationContext, pod: str) -> str:
         from meshlab.live.kubernetes import KubernetesError

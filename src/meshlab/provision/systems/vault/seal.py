@@ -45,7 +45,7 @@ def run_seal_checks(context: OperationContext, builder: PlanBuilder) -> list[Che
     if workload is None:
         return []
     if workload.seal == "awskms":
-        if obstacle := find_auto_unseal_obstacle(builder.topology, workload):
-            return [CheckResult("vault.seal", "fail", obstacle, "set `seal: shamir`")]
+        if blocker := find_auto_unseal_obstacle(builder.topology, workload):
+            return [CheckResult("vault.seal", "fail", blocker, "set `seal: shamir`")]
         return [check_kms_support(workload)]
     return [CheckResult("vault.seal", "pass", "every Vault and OpenBao image has the Shamir seal")]

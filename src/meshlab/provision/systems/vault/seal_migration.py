@@ -62,11 +62,11 @@ class FlagSealMigration(Operation):
 
     def perform(self, context: OperationContext) -> Result:
         context.secret_store.update({keys.SEAL_MIGRATION_FLAG: Secret("yes", name=keys.SEAL_MIGRATION_FLAG)})
-        return {}
+        return Result()
 
     def undo(self, context: OperationContext) -> Result:
         context.secret_store.update({keys.SEAL_MIGRATION_FLAG: None})
-        return {}
+        return Result()
 
 
 @dataclass(kw_only=True)
@@ -123,7 +123,7 @@ class RestartForSealMigration(WaitsOnVault):
             context, lambda: tolerate_transient_errors(check_restarted), context.target.timeouts.pods_running
         )
         self._wait_for_replication(context, [self.pod])
-        return {}
+        return Result()
 
     def _find_pod(self, context: OperationContext) -> dict[str, Any] | None:
         with translate_kubernetes_errors(self.step.title):
@@ -147,7 +147,7 @@ class RestartForSealMigration(WaitsOnVault):
         try:
             fetch_health(context, self.pod)
         except StepFailed as error:
-            if error.silent:
+            if error.unresponsive:
                 logs = f"kubectl -n {manifests.NAMESPACE} logs {self.pod}"
                 return Absent(f"{self.pod} is not responding yet; check `{logs}` for seal errors")
         return Found()
@@ -237,15 +237,12 @@ class WaitForSealMigration(WaitsOnVault, WaitOperation):
 
     seal: str
 
-    def declare(self) -> Declaration:
-        return replace(super().declare(), seal=self.seal)
-
     def check(self, context: OperationContext) -> Probe:
         for pod in self.pods:
             seal = fetch_seal(context, pod)
             if seal.migrating or seal.kind != self.seal:
                 return Absent(f"{pod} has not migrated to the {self.seal} seal yet")
-        return Found({"seal": self.seal})
+        return Found.with_details(seal=self.seal)
 
 
 @dataclass(kw_only=True)
@@ -259,9 +256,6 @@ class RelabelKeyShares(Operation):
 
     seal: str
 
-    def declare(self) -> Declaration:
-        return replace(super().declare(), seal=self.seal)
-
     def probe(self, context: OperationContext) -> Probe:
         has_unseal_keys = bool(keys.get_current_keys(context.secret_store).unseal_keys)
         return Found() if has_unseal_keys == (self.seal == "shamir") else Absent()
@@ -269,7 +263,7 @@ class RelabelKeyShares(Operation):
     def perform(self, context: OperationContext) -> Result:
         if isinstance(self.probe(context), Absent):
             keys.record_seal_migration(context.secret_store)
-        return {}
+        return Result()
 
 
 OPERATIONS = (FlagSealMigration, RestartForSealMigration, WaitForSealMigration, RelabelKeyShares)

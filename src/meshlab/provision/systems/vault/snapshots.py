@@ -16,8 +16,10 @@ from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import ActionOperation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_vault
+from meshlab.provision.systems.results import SnapshotResult
 from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snapshot_store, read_chunks
 from meshlab.provision.systems.vault import keys, tokens
@@ -75,15 +77,15 @@ class SaveVaultSnapshot(VaultOperation):
                 size = store.save(name, client.snapshot(), verify_snapshot)
             except NotASnapshot as error:
                 raise StepFailed(f"{self.step.title}: {error}", "retry") from None
-        return {
-            "copy": name,
-            "bytes": size,
-            "said": f"saved encrypted snapshot {name} ({humanize_bytes(size)})",
-        }
+        return SnapshotResult(
+            name=name,
+            message=f"saved encrypted snapshot {name} ({humanize_bytes(size)})",
+            details={"bytes": size},
+        )
 
 
 @dataclass(kw_only=True)
-class RestoreVaultSnapshot(VaultOperation):
+class RestoreVaultSnapshot(ActionOperation, VaultOperation):
     """Replace all of Vault's data with a snapshot, initialising Vault first if it is empty.
 
     The snapshot is either the saved one called `snapshot_name`, or a `file` with this `sha256`. An empty Vault needs
@@ -105,9 +107,6 @@ class RestoreVaultSnapshot(VaultOperation):
         paths = ("sys/storage/raft/snapshot", "sys/storage/raft/snapshot-force")
         return super().permissions() | allow_vault("update", *paths) | LIST_CHANGES_PERMISSIONS
 
-    def probe(self, context: OperationContext) -> Probe:
-        return Absent()
-
     def perform(self, context: OperationContext) -> Result:
         store = context.secret_store
         key_set_name = ""  # the key set of a file is unknown
@@ -123,7 +122,7 @@ class RestoreVaultSnapshot(VaultOperation):
                 client.restore(self._read_snapshot_chunks(context), force=has_other_keys)
         if key_set_name:
             keys.revert_to_key_set(store, key_set_name)
-        return {}
+        return Result()
 
     def _is_uninitialized(self, context: OperationContext) -> bool:
         return not any(fetch_health(context, pod).initialized for pod in self.pods)
@@ -231,7 +230,7 @@ class WaitForRestoredVoters(WaitForVaultVoters):
 
 
 @dataclass(kw_only=True)
-class VerifyVaultRestore(VaultOperation):
+class VerifyVaultRestore(ActionOperation, VaultOperation):
     """Report which tokens the restored Vault accepts, and read back the snapshot's name."""
 
     name = "vault.known"
@@ -243,9 +242,6 @@ class VerifyVaultRestore(VaultOperation):
     def permissions(self) -> set[Permission]:
         return super().permissions() | allow_vault("read", MARKER_PATH)
 
-    def probe(self, context: OperationContext) -> Probe:
-        return Absent()
-
     def perform(self, context: OperationContext) -> Result:
         token = tokens.select_restored_token(context, self.pods)
         holds, message = True, "only a snapshot from `--snapshot vault` has a marker to verify"
@@ -255,8 +251,7 @@ class VerifyVaultRestore(VaultOperation):
             message = f"snapshot name recorded in the restored Vault: {marker or 'none'}"
         if holds and (warning := tokens.describe_restored_tokens(context, self.pods)):
             message = f"warning: {warning}; {message}"
-        # `holds` is whether the check passed, and `said` is the step's message.
-        return {"holds": holds, "said": message}
+        return Result(passed=holds, message=message)
 
     def _read_marker(self, context: OperationContext, token: Secret[str] | None) -> str:
         with connect_to_active(context, self.pods, token) as client, translate_vault_errors(self.step.title):

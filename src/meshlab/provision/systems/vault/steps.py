@@ -100,7 +100,7 @@ def build_server_stateful_set(
     return vault.build_stateful_set(
         workload.replicas,
         openbao=openbao,
-        keeper=maintenance,
+        maintenance=maintenance,
         config=build_server_config_map(builder, workload),
         storage_class=workload.storage_class,
         nodes=workload.machines if pinned else (),
@@ -263,8 +263,8 @@ def _require_supported_server(builder: PlanBuilder, workload: Workload) -> None:
         raise CannotPlan(
             f"{workload.name}: {workload.image} has no shell, which the pods need: use the default image"
         )
-    if workload.seal == "awskms" and (obstacle := find_auto_unseal_obstacle(builder.topology, workload)):
-        raise CannotPlan(f"{workload.name}: {obstacle}; set `seal: shamir`")
+    if workload.seal == "awskms" and (blocker := find_auto_unseal_obstacle(builder.topology, workload)):
+        raise CannotPlan(f"{workload.name}: {blocker}; set `seal: shamir`")
 
 
 def _add_namespaced_objects(builder: PlanBuilder, workload: Workload, first_directory: int) -> list[str]:

@@ -25,6 +25,7 @@ from meshlab.provision.systems.aws.calls import (
 from meshlab.provision.systems.aws.terraform import Expression, TerraformConfig, refer_to
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Result, StepFailed
+from meshlab.provision.systems.results import AwsResult
 
 if TYPE_CHECKING:
     from meshlab.live.aws.keys import IamEntity
@@ -201,13 +202,14 @@ class SealRole(AwsOperation):
         tags = self.build_tags(context)
         if self.find(context) is None:
             keys.create_role(aws, name, tags)
-        keys.allow_unseal(aws, name, context.require_result("aws/vault-key")["arn"], self.addresses)
+        key = context.require_result("aws/vault-key").read_as(AwsResult)
+        keys.allow_unseal(aws, name, key.arn, self.addresses)
         profile_roles = keys.list_profile_roles(aws, name)
         if profile_roles is None:
             keys.create_instance_profile(aws, name, tags)
         if not profile_roles:  # also if an earlier attempt was interrupted between these two calls
             keys.put_role_in_profile(aws, name, name)
-        return {"id": name}
+        return Result(resource_id=name)
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
         from meshlab.live.aws import keys

@@ -26,6 +26,7 @@ from meshlab.provision.systems.aws.quotes import (
 from meshlab.provision.systems.aws.terraform import TerraformConfig, refer_to
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Result
+from meshlab.provision.systems.results import AwsResult
 
 if TYPE_CHECKING:
     from meshlab.live.aws.session import AwsSession
@@ -101,7 +102,7 @@ class KmsKeyOperation(AwsOperation):
         return ownership.classify(description, resource.id, tags.get(OWNER_TAG, ""), legacy=legacy)
 
     def describe(self, resource: Any) -> Result:
-        return {"id": resource.id, "arn": resource.arn}
+        return AwsResult(resource_id=resource.id, arn=resource.arn)
 
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
         if self.alias not in resource.aliases:

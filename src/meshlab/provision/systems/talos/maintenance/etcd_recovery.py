@@ -20,8 +20,9 @@ from meshlab.provision.plan.traits import Trait
 from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.interface import Operation
+from meshlab.provision.systems.interface import ActionOperation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.results import SnapshotResult
 from meshlab.provision.systems.retries import query_each
 from meshlab.provision.systems.talos.calls import (
     MachineOperation,
@@ -63,13 +64,11 @@ class SaveEtcdSnapshot(MachineOperation):
                 size_bytes = store.save(name, snapshot, lambda _: snapshot.kind)
             except InvalidEtcdBackupError as error:
                 raise StepFailed(f"{self.step.title}: {error}", "retry") from None
-        # `copy` is the snapshot's name in the store, and `said` is the step's message.
-        return {
-            "copy": name,
-            "bytes": size_bytes,
-            "kind": snapshot.kind,
-            "said": f"saved encrypted snapshot {name} ({humanize_bytes(size_bytes)})",
-        }
+        return SnapshotResult(
+            name=name,
+            message=f"saved encrypted snapshot {name} ({humanize_bytes(size_bytes)})",
+            details={"bytes": size_bytes, "kind": snapshot.kind},
+        )
 
 
 @dataclass(kw_only=True)
@@ -77,14 +76,12 @@ class WipeEtcdData(MachineOperation):
     """Wipe EPHEMERAL and etcd's data, and reboot. The node's config, identity and user volumes are preserved."""
 
     name = "talos.empty-etcd"
+    restarts_machines = True
     destroys = Destroys.EPHEMERAL
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), restarts=self.list_machines())
 
     def probe(self, context: OperationContext) -> Probe:
         state = read_etcd_state(context, self.address)
-        return Found({"etcd": state}) if state == EMPTY_STATE else Absent(f"etcd is {state}")
+        return Found.with_details(etcd=state) if state == EMPTY_STATE else Absent(f"etcd is {state}")
 
     def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
         address = self.address
@@ -141,7 +138,7 @@ class RestoreEtcd(MachineOperation):
     def probe(self, context: OperationContext) -> Probe:
         address = self.address
         if members := list_etcd_members(context, address):
-            return Found({"members": len(members)})
+            return Found.with_details(members=len(members))
         state = read_etcd_state(context, address)
         if state != EMPTY_STATE:  # etcd is starting after the bootstrap, or the member list response was lost
             raise StepFailed(f"etcd on {address} is {state} but lists no members yet", "retry")
@@ -175,12 +172,15 @@ class RestoreEtcd(MachineOperation):
                 if hashlib.file_digest(file, "sha256").hexdigest() != self.snapshot.sha256:
                     raise StepFailed(f"{self.step.title}: {path} has changed since planning; plan again")
             return read_chunks(path)
-        name = self.snapshot.stored_name or str(context.require_result(self.snapshot.saved_by)["copy"])
+        name = (
+            self.snapshot.stored_name
+            or context.require_result(self.snapshot.saved_by).read_as(SnapshotResult).name
+        )
         return (part for chunk in open_snapshot_store(context).read(name) for part in _split_chunk(chunk))
 
 
 @dataclass(kw_only=True)
-class RestartKubelets(Operation):
+class RestartKubelets(ActionOperation):
     """Restart the kubelets at `addresses`. An unreachable machine is reported, and does not block a recovery."""
 
     name = "talos.restart-kubelets"
@@ -193,9 +193,6 @@ class RestartKubelets(Operation):
     def declare(self) -> Declaration:
         return replace(super().declare(), restarts=("the kubelets",))
 
-    def probe(self, context: OperationContext) -> Probe:
-        return Absent()
-
     def perform(self, context: OperationContext) -> Result:
         def restart(address: str) -> str:
             try:
@@ -207,10 +204,10 @@ class RestartKubelets(Operation):
 
         restarted = query_each(restart, self.addresses)
         if missed := ",".join(address for address in self.addresses if address not in restarted):
-            return {
-                "said": f"warning: some restarts failed; run `talosctl -n {missed} service kubelet restart`"
-            }
-        return {}
+            return Result(
+                message=f"warning: some restarts failed; run `talosctl -n {missed} service kubelet restart`"
+            )
+        return Result()
 
 
 def _stream_etcd_data(client: Any, context: OperationContext) -> Iterator[bytes]:

@@ -61,17 +61,17 @@ class DefragmentEtcd(MachineOperation):
 
     def probe(self, context: OperationContext) -> Probe:
         usage = read_etcd_usage(context, self.address)
-        return Absent(str(usage)) if usage.is_fragmented else Found({"bytes": usage.file_bytes})
+        return Absent(str(usage)) if usage.is_fragmented else Found.with_details(bytes=usage.file_bytes)
 
     def perform(self, context: OperationContext) -> Result:
         old_usage = read_etcd_usage(context, self.address)
         with translate_talos_errors(self.step.title), self.connect(context) as client:
             client.etcd_defragment(timeout_s=DEFRAGMENT_TIMEOUT_S)
         new_usage = read_etcd_usage(context, self.address)
-        return {
-            "bytes": new_usage.file_bytes,
-            "said": f"database size: {humanize_bytes(old_usage.file_bytes)} to {humanize_bytes(new_usage.file_bytes)}",
-        }
+        return Result(
+            message=f"database size: {humanize_bytes(old_usage.file_bytes)} to {humanize_bytes(new_usage.file_bytes)}",
+            details={"bytes": new_usage.file_bytes},
+        )
 
 
 @dataclass(kw_only=True)
@@ -89,7 +89,7 @@ class DisarmEtcdAlarm(MachineOperation):
     def perform(self, context: OperationContext) -> Result:
         with translate_talos_errors(self.step.title), self.connect(context) as client:
             client.etcd_disarm()
-        return {}
+        return Result()
 
 
 OPERATIONS = (DefragmentEtcd, DisarmEtcdAlarm)

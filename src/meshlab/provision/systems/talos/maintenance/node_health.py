@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from meshlab.base.units import humanize_duration
 from meshlab.live.talos.system_volumes import RUNTIME_MOUNTS, list_runtime_partitions
-from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
@@ -100,7 +99,7 @@ class WaitForClockSync(MachineOperation, WaitOperation):
         health = read_node_health(context, self.address)
         if health.clock_offset_s is None or health.has_clock_skew:
             return Absent(f"the node's clock is {health.clock_description}")
-        return Found({"ahead_s": round(health.clock_offset_s, 3)})
+        return Found.with_details(ahead_s=round(health.clock_offset_s, 3))
 
 
 @dataclass(kw_only=True)
@@ -117,13 +116,11 @@ class WipeEphemeral(MachineOperation):
     """
 
     name = "talos.empty"
+    restarts_machines = True
     destroys = Destroys.EPHEMERAL
 
     machine: str = ""
     control_plane: list[str] = field(default_factory=list)
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), restarts=self.list_machines())
 
     def permissions(self) -> set[Permission]:
         return set(DATA_READ_PERMISSIONS)

@@ -53,7 +53,7 @@ class PatchDigest(str):
 def iter_nodes(steps: Iterable[Step]) -> Iterator[PlannedNode]:
     """Yield the settings of each machine that the steps configure."""
     for step in steps:
-        yield from step.declaration.nodes
+        yield from step.declaration.config.nodes
 
 
 def iter_references(steps: Iterable[Step]) -> Iterator[PatchReference]:
