@@ -19,6 +19,7 @@ from meshlab.commands import cli
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import SupervisorClient
 from support.addresses import network
+from support.clock import until
 
 pytestmark = [pytest.mark.long, pytest.mark.embedded, pytest.mark.nightly]
 
@@ -144,6 +145,24 @@ def test_advice_replaces_a_server_at_the_same_address(operator):
     operator.inject("replace-hardware")
     operator.inject("heal")
     operator.finish(apply, "replaced")
+
+
+@pytest.mark.parametrize("operator", ["omni"], indirect=True)
+def test_a_server_that_dies_before_its_installation_is_removed_from_omni(operator):
+    apply = shlex.join(["meshlab", "apply", *map(str, operator.arguments)])
+    operator.inject("fail")
+    operator.follow(f"{apply} --retire {operator.second} --lost {operator.second}")
+    operator.inject("replace-hardware")
+    operator.inject("fail")
+    operator.inject("replace-hardware")
+
+    def list_removals():
+        return [step["id"] for step in read_plan(apply)["steps"] if step["id"].endswith("-stale")]
+
+    until(list_removals, "Omni to show the first new server as disconnected")
+    assert list_removals() == [f"omni/{operator.second}-stale"]
+    operator.finish(apply, "replaced")
+    assert list_removals() == []
 
 
 def test_a_new_name_in_the_chain_is_refused_until_the_lost_worker_is_gone(operator):
