@@ -13,7 +13,8 @@ live = cluster.emulate()
 
 machine = [*cluster.control_plane, *cluster.workers][-1].name
 drill = live.drill(machine=machine, folder="../out/drill")
-drill if drill.faults else live.status()
+drill.require_no_fault()
+live.status()
 
 # %% [markdown]
 # Start a change only while everything is up: it takes away some redundancy while it runs. If the drill below has left

@@ -60,8 +60,7 @@ retirement_panel
 
 # %% tags=["varies"]
 retirement_panel.result()
-if drill.faults:  # The old server is still there.
-    drill.replace_hardware()
+drill.replace_hardware()
 
 live = live.update(machine, memory="512GiB")
 plan = live.plan()

@@ -227,9 +227,7 @@ def select_offline_cells(script: ModuleType, notebook: Any) -> Any:
 def test_code_is_straight_and_never_saves_the_spec(script: ModuleType, name: str) -> None:
     code = ast.parse((script.SOURCE / f"{name}.py").read_text())
     branches = (ast.If, ast.IfExp, ast.Match, ast.Try, ast.While, ast.FunctionDef)
-    found = (node for node in ast.walk(code) if isinstance(node, branches) or getattr(node, "ifs", ()))
-    # A runbook that is run again continues from the fault that its drill has left.
-    assert [node for node in found if ast.unparse(getattr(node, "test", node)) != "drill.faults"] == []
+    assert [node for node in ast.walk(code) if isinstance(node, branches) or getattr(node, "ifs", ())] == []
     assert re.findall(r"(?:from|import) meshlab.*", ast.unparse(code)) == ["import meshlab"]
     saved_files = re.findall(r"\.save\((.*?)\)", ast.unparse(code))
     assert set(saved_files) <= {"'../design.yaml'", "'../stage-1.yaml'", "'../out/statement.yaml'"}

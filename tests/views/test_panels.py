@@ -15,7 +15,7 @@ from ipywidgets import Widget
 
 from fakes.fake_operations import CANARY, FakeCloud, make_fast_target, make_plan, make_small_plan, make_step
 from meshlab.api.provisioning.plans import ClusterPlan
-from meshlab.incident.record import HEADER_FILE, Incident
+from meshlab.incident.record import HEADER_FILE, SAMPLES_FILE, Incident, begin_recording
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.aws.session import AwsSession, CallerIdentity
 from meshlab.live.target import Target
@@ -658,6 +658,40 @@ def test_new_recording_does_not_overwrite_previous(
             panel._worker.join(WAIT_TIMEOUT_S)
         assert watched[-1] == panel.result() == tmp_path / f"incident-{count}"
     assert (first / HEADER_FILE).read_bytes() == before
+
+
+def test_a_killed_recording_is_not_the_result(cluster: Topology, target: Target, tmp_path: Path) -> None:
+    folder = tmp_path / "incident"
+    folder.mkdir()
+    begin_recording(folder, cluster, "incident", {})
+    (folder / SAMPLES_FILE).touch()
+    panel = BreakPanel(cluster, target, folder)
+    assert "was interrupted" in panel.status() and "no incident recorded yet" in panel.html()
+    with pytest.raises(NotYet, match="press `Record and power off master-1`"):
+        panel.result()
+    write_incident(tmp_path / "incident-2")
+    assert panel.result().name == "incident-2" and "was interrupted" not in panel.status()
+
+
+def test_the_cells_of_a_runbook_can_be_repeated(
+    cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    panel = BreakPanel(cluster, target, tmp_path / "incident", "worker-1", seconds=0)
+    emulator = {"faults": [{"text": "worker-1 lost power", "components": ["worker-1"]}], "replaced": []}
+
+    def replace_hardware(body: dict[str, object]) -> None:
+        emulator["faults"].clear()
+        emulator["replaced"].append(body["component"])
+
+    monkeypatch.setattr(panel, "_call", lambda _: emulator)
+    monkeypatch.setattr(panel, "_post_fault", replace_hardware)
+    with pytest.raises(NotYet, match="worker-1 lost power: press `Heal`"):
+        panel.require_no_fault()
+    for _ in range(2):
+        panel.require_fault()
+        panel.replace_hardware()
+    panel.require_no_fault()
+    assert emulator["replaced"] == ["worker-1"]
 
 
 def test_heal_reports_result(

@@ -18,7 +18,10 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 from itertools import accumulate, count
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
+
+from filelock import FileLock, Timeout
 
 from meshlab.emulate.kubernetes.client.informer import Informer, InformerFactory
 from meshlab.emulate.network.addresses import loopback
@@ -36,11 +39,13 @@ METRIC = "meshlab_drill_requests_total"
 REQUESTS_PER_SECOND = 10
 """For each chain. That measures a share, and leaves the host's CPU to the cluster."""
 MAX_DURATION_S = 6 * 3600
-"""The requests cease even if the drill's process was killed."""
+"""The requests cease even if the drill's process hangs."""
 FIRST_BACKOFF_S = 0.15
 CHECKS_TO_CHANGE = 2
 """So many equal health checks in a row remove a replica from a proxy, or bring it back."""
 _SYNC_TIMEOUT_S = 30.0
+_LOCK_FILE = "drill.lock"
+_LOCK_POLL_S = 1.0
 _STATUSES = (
     HTTPStatus.OK,
     HTTPStatus.BAD_GATEWAY,
@@ -90,14 +95,45 @@ def use_new_connections(topology: Topology) -> Topology:
     return topology
 
 
+def lock_drill(state: Path, timeout_s: float = 0.05) -> FileLock:
+    """Acquire the lock that a drill holds while it records. It is released if the drill's process dies.
+
+    The default timeout outlasts another process's call of `is_drill_recording`.
+
+    Raises
+    ------
+    MeshlabError
+        Another drill has the lock.
+    """
+    lock = FileLock(state / _LOCK_FILE, timeout=timeout_s, thread_local=False)
+    try:
+        lock.acquire()
+    except Timeout:
+        raise MeshlabError("a recording is already in progress: wait for it to finish") from None
+    return lock
+
+
+def is_drill_recording(state: Path, timeout_s: float = 0.05) -> bool:
+    """Return whether a drill records the emulator of this state directory."""
+    if not (state / _LOCK_FILE).exists():
+        return False
+    try:
+        lock_drill(state, timeout_s).release()
+    except MeshlabError:
+        return True
+    return False
+
+
 class DrillTraffic:
-    """The requests of one drill, from `start` to `stop`."""
+    """The requests of one drill, from `start` until `stop` or the death of the drill's process."""
 
     def __init__(self, cluster: EmulatedCluster, all_callers: Sequence[Callers]) -> None:
         self._cluster = cluster
         self._all_callers = all_callers
         self._factories: list[InformerFactory] = []
         self._senders: list[_Sender] = []
+        self._stop_requested = asyncio.Event()
+        self._sending: asyncio.Task[dict[str, Any]] | None = None
 
     async def start(self) -> None:
         """Read the Services, and begin to send.
@@ -125,9 +161,21 @@ class DrillTraffic:
         for callers in self._all_callers:
             own = {name: slices[name] for name in callers.machines if name in slices}
             self._senders.append(_Sender(self._cluster, callers, own))
+        if self._senders:
+            self._sending = asyncio.create_task(self._send_while_recorded())
 
     async def stop(self) -> dict[str, Any]:
         """Wait for the open requests, and return the counters as a response of Prometheus's ``query_range``."""
+        self._stop_requested.set()
+        return await (self._sending or self._finish())
+
+    async def _send_while_recorded(self) -> dict[str, Any]:
+        while not self._stop_requested.is_set() and is_drill_recording(self._cluster.state, timeout_s=0):
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._stop_requested.wait(), _LOCK_POLL_S)
+        return await self._finish()
+
+    async def _finish(self) -> dict[str, Any]:
         all_series = await asyncio.gather(*(sender.finish() for sender in self._senders))
         for factory in self._factories:
             await factory.stop()

@@ -28,7 +28,7 @@ _HINT = "move it away, or choose another folder"
 def require_unused_folder(folder: Path) -> None:
     """Raise `InputError` if a folder has logs or an incident, other than an interrupted recording."""
     recover_folder(folder)
-    if _is_interrupted(folder):
+    if is_interrupted(folder):
         return
     if (folder / SAMPLES_FILE).exists() or (folder / INDEX_FILE).exists():
         raise InputError.single(folder, "already has an incident, which a recording would replace", _HINT)
@@ -58,7 +58,7 @@ def lock_recording_folder(folder: Path) -> Iterator[None]:
             message = "has a recording that is still running"
             raise InputError.single(folder, message, "choose another folder") from None
     try:
-        if _is_interrupted(folder):
+        if is_interrupted(folder):
             _move_to_subfolder(folder)
         yield
     finally:
@@ -67,7 +67,7 @@ def lock_recording_folder(folder: Path) -> Iterator[None]:
             (folder / _LOCK_FILE).unlink(missing_ok=True)
 
 
-def _is_interrupted(folder: Path) -> bool:
+def is_interrupted(folder: Path) -> bool:
     """Return whether a folder has a recording that did not finish, even if it has been analysed since."""
     if not ((folder / SAMPLES_FILE).exists() and (folder / HEADER_FILE).exists()):
         return False

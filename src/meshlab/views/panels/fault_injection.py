@@ -1,7 +1,5 @@
 """A panel that injects a fault into the emulated cluster and records the resulting incident."""
 
-from __future__ import annotations
-
 import json
 import math
 import threading
@@ -11,34 +9,33 @@ from contextlib import suppress
 from dataclasses import asdict
 from datetime import UTC, datetime
 from html import escape
+from itertools import count, takewhile
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from filelock import FileLock, Timeout
+import ipywidgets as widgets
+from filelock import FileLock
+from IPython.display import display
 
 from meshlab.base.units import humanize_duration
+from meshlab.emulate.control import SupervisorClient
+from meshlab.emulate.traffic import Callers, is_drill_recording, list_callers, lock_drill, use_new_connections
 from meshlab.incident.collect.files.store import LOGS_FOLDER, STATEMENT_FILE
 from meshlab.incident.edits.model import EpisodeEdits
 from meshlab.incident.edits.statement import dump_statement
 from meshlab.incident.record import HEADER_FILE, TIMELINE_FILE
+from meshlab.incident.recording_folder import is_interrupted
+from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Timeline, Topology
 from meshlab.views.panels.components.fault_options import FaultOption, list_fault_options
 from meshlab.views.panels.components.gate import NotYet, is_preapproved
 from meshlab.views.panels.components.panel import Panel, set_if_changed, synchronized
 from meshlab.views.state_badges import render_image, render_png, render_status
 
-if TYPE_CHECKING:
-    import ipywidgets as widgets
-
-    from meshlab.emulate.traffic import Callers
-    from meshlab.live.target import Target
-
 BASELINE_S, RECORDING_S = 10.0, 75.0
 """Recording time before the fault, and in total."""
 POLL_S = 1.0
 REQUESTS_FILE = "requests.json"
-_LOCK_FILE = "drill.lock"
-"""Locked during a recording, so that every panel of the emulator knows of it. It is released if the kernel dies."""
 _MAX_DRAIN_S = 600.0
 """How long the last requests may take, with all their retries."""
 
@@ -99,24 +96,7 @@ class BreakPanel(Panel):
     @property
     def watching(self) -> bool:
         """Whether a recording is in progress, of this panel or another."""
-        if self._worker is not None:
-            return True
-        if not (self.target.directory / _LOCK_FILE).exists():
-            return False
-        try:
-            self._lock_recording().release()
-        except MeshlabError:
-            return True
-        return False
-
-    def _lock_recording(self) -> FileLock:
-        # The timeout outlasts another panel's test of the lock.
-        lock = FileLock(self.target.directory / _LOCK_FILE, timeout=0.05, thread_local=False)
-        try:
-            lock.acquire()
-        except Timeout:
-            raise MeshlabError("a recording is already in progress: wait for it to finish") from None
-        return lock
+        return self._worker is not None or is_drill_recording(self.target.directory)
 
     @property
     def faults(self) -> list[str]:
@@ -126,39 +106,30 @@ class BreakPanel(Panel):
     @property
     def folder(self) -> Path:
         """The directory of the latest recording, or where the first will be written."""
-        return next(
-            (path for path in reversed(self._list_folders()) if (path / HEADER_FILE).exists()),
-            self._first_folder,
-        )
+        return next(filter(_is_finished, reversed(self._list_folders())), self._first_folder)
 
     @property
     def recorded(self) -> bool:
         """Whether a finished recording exists."""
-        return not self.watching and (self.folder / HEADER_FILE).exists()
+        return not self.watching and _is_finished(self.folder)
 
     def _list_folders(self) -> list[Path]:
         """Return the recording directories, including unfinished ones, oldest first."""
-        folders = []
-        path = self._first_folder
-        while path.exists():
-            folders.append(path)
-            path = self._first_folder.with_name(f"{self._first_folder.name}-{len(folders) + 1}")
-        return folders
+        return list(takewhile(Path.exists, map(self._name_folder, count(1))))
 
     def _get_next_folder(self) -> Path:
-        count = len(self._list_folders())  # the first folder has no suffix; the second ends in -2
-        return (
-            self._first_folder.with_name(f"{self._first_folder.name}-{count + 1}")
-            if count
-            else self._first_folder
-        )
+        return self._name_folder(len(self._list_folders()) + 1)
+
+    def _name_folder(self, number: int) -> Path:
+        first = self._first_folder
+        return first if number == 1 else first.with_name(f"{first.name}-{number}")
 
     @synchronized
     def start(self) -> None:
         """Start recording in the background and inject the selected fault after `baseline_s` seconds."""
         if self.watching:
             return
-        arguments = (self._lock_recording(), self._get_next_folder(), self.fault)
+        arguments = (lock_drill(self.target.directory), self._get_next_folder(), self.fault)
         self._begin(
             threading.Thread(target=self._run_recording, args=arguments, name=self.name, daemon=True)
         ).start()
@@ -178,7 +149,7 @@ class BreakPanel(Panel):
         if not self.seconds:
             raise MeshlabError("this drill records nothing: give it a `duration`, or call inject()")
         with self._lock:
-            lock, folder = self._lock_recording(), self._get_next_folder()
+            lock, folder = lock_drill(self.target.directory), self._get_next_folder()
             self._begin(threading.current_thread())
         self._run_recording(lock, folder, self.fault, progress)
         if self._error:
@@ -199,23 +170,42 @@ class BreakPanel(Panel):
         NotYet
             The button has not been pressed.
         """
-        state = self._call("/fault")
-        affected = [name for entry in state["faults"] for name in entry["components"]]
-        if self.machine in (*affected, *state["replaced"]):
+        if self._has_fault() or self._was_replaced():
             return
         if not is_preapproved(self.target):
             raise NotYet(f"{self.machine} is running: press `{self._get_button_label()}`, then run all cells")
         self.inject()
 
+    def require_no_fault(self) -> None:
+        """Stop the notebook here if the emulator has a fault, and show the panel that heals it.
+
+        Raises
+        ------
+        NotYet
+            A fault is active.
+        """
+        if faults := self.faults:
+            display(self)
+            raise NotYet(f"{'; '.join(faults)}: press `Heal`, and run all cells once the cluster is back")
+
     def replace_hardware(self) -> None:
         """Swap the bare-metal machine, which must be powered off, for a new server with empty disks, and boot that.
+
+        A second call does nothing, unless the new server has a fault too.
 
         Raises
         ------
         MeshlabError
             The machine is running, or is an EC2 instance.
         """
-        self._post_fault({"fault": "replace-hardware", "component": self.machine})
+        if self._has_fault() or not self._was_replaced():
+            self._post_fault({"fault": "replace-hardware", "component": self.machine})
+
+    def _has_fault(self) -> bool:
+        return any(self.machine in entry["components"] for entry in self._call("/fault")["faults"])
+
+    def _was_replaced(self) -> bool:
+        return self.machine in self._call("/fault")["replaced"]
 
     @synchronized
     def heal(self) -> None:
@@ -271,7 +261,6 @@ class BreakPanel(Panel):
         fault: FaultOption,
         report: Callable[[int, int], None] | None = None,
     ) -> None:
-        from meshlab.emulate.traffic import list_callers, use_new_connections
         from meshlab.incident.watch import watch
 
         def progress(now: float, end: float, unresponsive: str) -> None:
@@ -327,8 +316,6 @@ class BreakPanel(Panel):
         return str(self._call("/fault", body)["text"])
 
     def _call(self, path: str, body: dict[str, Any] | None = None, timeout_s: float = 60.0) -> dict[str, Any]:
-        from meshlab.emulate.control import SupervisorClient
-
         return SupervisorClient.load(self.target.directory).call(path, body, timeout_s)
 
     def status(self) -> str:
@@ -344,6 +331,8 @@ class BreakPanel(Panel):
             return "▶ another panel is recording"
         if not self.seconds:
             return ""
+        if (folders := self._list_folders()) and is_interrupted(folders[-1]):
+            return f"▲ the recording in {folders[-1].name} was interrupted: heal any fault, and record again"
         if self.recorded:
             recorded_at = time.strftime("%H:%M", time.localtime((self.folder / HEADER_FILE).stat().st_mtime))
             return (
@@ -367,8 +356,6 @@ class BreakPanel(Panel):
         return f"<p>● {escape(self.fault.title)}: incident recorded</p>{timeline_image}"
 
     def _build(self) -> Sequence[widgets.Widget]:
-        import ipywidgets as widgets
-
         auto_width = widgets.Layout(width="auto")
         self._choice = widgets.Dropdown(
             options=[(fault.title, fault) for fault in self.fault_options],
@@ -462,3 +449,7 @@ class BreakPanel(Panel):
     def __repr__(self) -> str:
         outcome = f": recorded {self.fault.title}" if self.recorded else ""
         return f"BreakPanel for {self.machine} of {self.topology.name}{outcome}"
+
+
+def _is_finished(folder: Path) -> bool:
+    return (folder / HEADER_FILE).exists() and not is_interrupted(folder)
