@@ -77,7 +77,7 @@ def test_sliders_update_results_and_plan_exports(
     panel.get_by_role("button", name="What if growth or load changes?").click()
     panel.locator(".meshlab-answer").wait_for()
     assert find_unlabelled_controls(tab, ".meshlab-editor-panel") == []
-    capacity_table = panel.locator("table.meshlab-room")
+    capacity_table = panel.locator("table.meshlab-runout")
     first, years = _parse_first_exhaustion(capacity_table.inner_text())
     take_screenshot(tab, ".meshlab-editor-panel", tmp_path / "whatif.png")
 

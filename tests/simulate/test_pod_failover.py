@@ -20,7 +20,7 @@ from meshlab.simulate.run.steady_state import compute_steady_state, compute_work
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 from meshlab.simulate.scenario.selectors import select
 from meshlab.views.panels.failures import FailurePanel
-from meshlab.views.plots.timeline import select_default_lanes
+from meshlab.views.plots.timeline import select_components
 from support.workload_clusters import VOTERS, make_app, make_rack
 
 NODE_FAILURE = Fault.fail("w0", 100, 2000)
@@ -199,7 +199,7 @@ def test_large_displays_include_affected_workload() -> None:
     panel = FailurePanel(topology, ["w0"])
     assert panel.states["ledger"] is State.DOWN
     assert "ledger" in panel.table() and panel.table().count("<tr") < 20
-    assert {"ledger", "w0"} <= set(select_default_lanes(simulation.prediction.timelines, topology))
+    assert {"ledger", "w0"} <= set(select_components(simulation.prediction.timelines, topology))
 
 
 def test_availability_refuses_a_cluster_of_workers_only() -> None:

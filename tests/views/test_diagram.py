@@ -15,7 +15,7 @@ from meshlab.model import Interval, Machine, Site, State, Timeline, Topology, Zo
 from meshlab.model.components import LoadBalancer, Uplink
 from meshlab.model.spec import reference
 from meshlab.views.panels.components.diagram import Diagram, TimelineDiagram
-from meshlab.views.panels.components.playback import compute_pace
+from meshlab.views.panels.components.playback import map_playback_times
 from meshlab.views.panels.failures import FailurePanel
 from meshlab.views.state_badges import STATE_SYMBOLS
 from meshlab.views.topology.pools import MAX_CARDS_PER_PLACE, MIN_POOL_SIZE, group_machines
@@ -158,10 +158,10 @@ def test_panel_reports_review_errors_and_lost_access() -> None:
 
 def test_playback_spends_its_time_on_the_failure() -> None:
     intervals = [Interval("etcd", State.NO_LEADER, 60, 61), Interval("master-1", State.DOWN, 60, 2460)]
-    positions = dict(compute_pace(intervals, 16_860))
+    positions = dict(map_playback_times(intervals, 16_860))
     assert positions[61] - positions[60] > 0.5
     assert positions[2460] - positions[60] > 0.75 * positions[16_860]
-    assert compute_pace([], 0) == [(0, 0)]
+    assert map_playback_times([], 0) == [(0, 0)]
 
 
 def test_widget_state_omits_endpoints() -> None:

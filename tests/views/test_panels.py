@@ -136,7 +136,7 @@ def test_buttons_pause_before_irreversible_steps(
         for irreversible in "fg":
             panel._run_all.click()
             assert irreversible not in wait_for_pause(panel, irreversible)
-            assert "caution" in panel._status.value and fake_cloud.count_creations(irreversible) == 0
+            assert "status warning" in panel._status.value and fake_cloud.count_creations(irreversible) == 0
         panel._next.click()
         panel._follower.join(WAIT_TIMEOUT_S)
         assert panel.result().outcome is Outcome.DONE
@@ -266,7 +266,7 @@ def test_correct_approval_phrase_runs_all_steps(
     assert panel._status.value.count("Done; 4 of 4 steps") == 1
     assert f"{STEP_SYMBOLS['done']} done" in panel.html() and "pending" not in panel.html()
     assert "<img" in panel.html()
-    assert panel._steps.stands == panel.steps
+    assert panel._steps.states == panel.steps
     assert panel._approval_input.value == "" and "type:" not in panel._prompt.value
     assert get_enabled_buttons(panel) == set()
 
@@ -557,7 +557,6 @@ def test_slider_shows_states_at_selected_time(cluster: Topology) -> None:
     panel.diagram.time = 11.0
     assert "◇ no-leader" in panel._table.value and "master-1 is silent" in panel._table.value
     assert ("12 s: etcd degraded", 12.0) in panel.list_state_changes()
-    assert panel.settle()
     assert panel.diagram.scene["description"] == panel.describe() == "At 11 s: etcd ◇ no-leader"
 
 

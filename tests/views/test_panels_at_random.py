@@ -53,13 +53,13 @@ def close(panel: BringUpPanel | BreakPanel) -> None:
 def shows_run(panel: BringUpPanel, status: RunStatus | None) -> bool:
     text = re.sub("<[^>]*>", "", panel._status.value)
     if status is None:
-        return text.startswith("Not started") and set(panel._steps.stands.values()) == {"waiting"}
+        return text.startswith("Not started") and set(panel._steps.states.values()) == {"waiting"}
     return (
         text.startswith(HEADLINES[status.state])
         and f"; {status.progress_label} steps" in text
         and ("before an irreversible step" in text) == (status.pause_reason == "irreversible")
         and "✖" not in text
-        and panel._steps.stands == status.steps
+        and panel._steps.states == status.steps
         and panel._bar.value == len(status.completed_steps)
         and panel._run_all.disabled == (status.state == "done")
     )

@@ -13,8 +13,8 @@ from meshlab.live.target import Target
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.plan import Action
+from meshlab.views.images import render_png
 from meshlab.views.plots.steps import critical_path, plot_steps
-from meshlab.views.state_badges import render_png
 
 
 def test_critical_path_matches_networkx() -> None:

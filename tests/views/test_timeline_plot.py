@@ -13,7 +13,7 @@ from meshlab.model.spec import reference
 from meshlab.model.timeline import NOT_CREATED_YET
 from meshlab.views.panels.components.timeline_image import TimelineImage
 from meshlab.views.plots.time_axis import find_active_span
-from meshlab.views.plots.timeline import STATE_LETTERS, plot_timeline, select_default_lanes
+from meshlab.views.plots.timeline import STATE_LETTERS, plot_timeline, select_components
 from meshlab.views.style import STATE_STYLES
 
 matplotlib.use("Agg")
@@ -78,7 +78,7 @@ def test_brief_outage_stays_visible():
 
 
 def test_services_precede_machines():
-    lanes = select_default_lanes([make_timeline()], reference())
+    lanes = select_components([make_timeline()], reference())
     assert lanes == ["etcd", "solana", "master-1"]
 
 

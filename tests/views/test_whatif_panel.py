@@ -20,13 +20,13 @@ from meshlab.capacity.report.formatting import money, years
 from meshlab.model import Topology
 from meshlab.model.spec import reference
 from meshlab.simulate.latency import latency
+from meshlab.views.images import render_png
 from meshlab.views.interval_bar import render_interval_bar
 from meshlab.views.panels import whatif
 from meshlab.views.panels.components.background import LatestRequestWorker
 from meshlab.views.panels.whatif import WhatIfPanel
 from meshlab.views.plots.plan_figures import HOP_STYLES, get_figure_factories
 from meshlab.views.plots.plan_files import write_plans
-from meshlab.views.state_badges import render_png
 from meshlab.views.whatif_tables import get_verdict
 from support.clock import WAIT_TIMEOUT_S
 

@@ -81,8 +81,8 @@ class Accuracy(Table):
         """Draw the measured and simulated distributions of one experiment, on `ax` or on a new figure."""
         panel = self.widget(experiment)
         panel.choose(experiment, quantity)
-        if quantity and panel.quantity != quantity:
-            raise UnknownComponent(quantity, panel.shown.samples, "quantity")
+        if quantity and quantity not in panel.quantities:
+            raise UnknownComponent(quantity, panel.quantities, "quantity")
         return finish_plot(panel.figure(ax), ax)
 
     async def measure(self) -> Table:

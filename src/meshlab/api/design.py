@@ -556,11 +556,13 @@ class Design(Topology):
         return "\n".join(shorten(line, 350) for line in self._summarize())
 
     def _repr_html_(self) -> str:
-        from meshlab.views.pictures import Picture
+        from meshlab.views.images import NotebookFigure
         from meshlab.views.topology.plot import plot_topology
 
         lines = self._summarize()
-        picture = Picture(plot_topology(self._validated_topology), lines[0])._repr_mimebundle_()["text/html"]
+        picture = NotebookFigure(plot_topology(self._validated_topology), lines[0])._repr_mimebundle_()[
+            "text/html"
+        ]
         return f"{picture}<p>{'<br>'.join(map(escape, lines))}</p>"
 
     def __dir__(self) -> list[str]:

@@ -398,11 +398,11 @@ def _tabulate_cells(cells: pd.DataFrame) -> tuple[list[str], list[list[str]]]:
 
 def finish_plot(figure: Figure, ax: Axes | None = None, description: str = "") -> Figure | Axes:
     """Return the caller's axes if given, or else the figure, set up to display in a notebook without pyplot."""
-    from meshlab.views.pictures import Picture
+    from meshlab.views.images import NotebookFigure
 
     if ax is not None:
         return ax
-    figure._repr_mimebundle_ = Picture(figure, description)._repr_mimebundle_  # type: ignore[attr-defined]
+    figure._repr_mimebundle_ = NotebookFigure(figure, description)._repr_mimebundle_  # type: ignore[attr-defined]
     return figure
 
 

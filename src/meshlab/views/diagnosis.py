@@ -29,8 +29,8 @@ def _render_plot(summary: Summary) -> dict[str, str]:
     """Return the PNG and the alternative text of the series that changed, if any did."""
     if not (shifts := content.shifts(summary)):
         return {}
+    from meshlab.views.images import render_png
     from meshlab.views.plots.shifts import plot_shifts
-    from meshlab.views.state_badges import render_png
 
     return {
         "png": b64encode(render_png(plot_shifts(shifts))).decode(),

@@ -2,7 +2,7 @@
 const frames = JSON.parse(document.getElementById("frames").textContent);
 const slider = document.getElementById("time");
 const line = document.querySelector(".meshlab-now");
-const lanes = frames.lanes;
+const plot = frames.plot;
 
 function frameAt(time) {
   let at = 0;
@@ -19,9 +19,9 @@ function show(time) {
   const map = document.getElementById("map");
   map.src = frames.maps[frames.map[at]];
   map.alt = frames.words[at];
-  const inside = lanes.start <= time && time <= lanes.end;
+  const inside = plot.start <= time && time <= plot.end;
   line.style.display = inside ? "" : "none";
-  line.style.left = `${100 * (lanes.left + (lanes.width * (time - lanes.start)) / (lanes.end - lanes.start))}%`;
+  line.style.left = `${100 * (plot.left + (plot.width * (time - plot.start)) / (plot.end - plot.start))}%`;
   slider.setAttribute("aria-valuetext", `${time.toFixed(1)} seconds: ${frames.words[at]}`);
 }
 

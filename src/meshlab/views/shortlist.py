@@ -53,9 +53,9 @@ def list_service_rows(topology: Topology, names: Collection[str]) -> list[str]:
     return [name for name in put_chains_first(topology, names) if name not in shared]
 
 
-def is_affected(outlook: ServiceOutlook) -> bool:
+def is_affected(service: ServiceOutlook) -> bool:
     """Return whether a simulated service is down at all, or degraded for long enough to matter."""
-    return bool(outlook.mean) or outlook.degraded_p50 >= _NOTABLE_DEGRADED_S
+    return bool(service.mean) or service.degraded_p50 >= _NOTABLE_DEGRADED_S
 
 
 def describe_unaffected(count: int) -> list[str]:
@@ -78,7 +78,7 @@ def fold_services(topology: Topology, names: Iterable[str], shown: Collection[st
 
 def get_simulated_impact(prediction: Prediction) -> dict[str, tuple[float, float]]:
     """Return each service's rank for `most_affected`: downtime, then time degraded."""
-    return {name: (outlook.mean, outlook.degraded_p50) for name, outlook in prediction.services.items()}
+    return {name: (service.mean, service.degraded_p50) for name, service in prediction.services.items()}
 
 
 def describe_omitted(count: int, where: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""Colours, hatches and markers shared by all plots.
+"""Colours and hatches shared by all plots.
 
 Colours come from the colour-blind-safe Okabe-Ito palette and darken with severity. Each state also has a hatch
 and a label, so colour is never the only indicator.
@@ -12,25 +12,24 @@ from meshlab.model.states import State
 
 @dataclass(frozen=True)
 class StateStyle:
-    """The fill colour, hatch, point marker and text colour of a state."""
+    """The fill colour, hatch and text colour of a state."""
 
     colour: str
     hatch: str
-    marker: str
     text: str
 
 
 STATE_STYLES: dict[State, StateStyle] = {
-    State.UP: StateStyle("#bfe3d3", "", "o", "#10302a"),
-    State.DEGRADED: StateStyle("#f3e27a", "..", "h", "#3a3200"),
-    State.SYNCING: StateStyle("#9ccdf0", "//", ">", "#0b2c45"),
-    State.BOOTING: StateStyle("#d9a3c2", "\\\\", "^", "#3d1530"),
-    State.NO_LEADER: StateStyle("#e69f00", "xx", "D", "#2e1f00"),
-    State.UNREACHABLE: StateStyle("#a9adb3", "++", "P", "#17191c"),
-    State.SEALED: StateStyle("#0072b2", "oo", "s", "#ffffff"),
-    State.NO_QUORUM: StateStyle("#d55e00", "XX", "X", "#ffffff"),
-    State.DOWN: StateStyle("#4a1a24", "--", "v", "#ffffff"),
-    State.NOT_BUILT: StateStyle("#d5dbe2", "||", ".", "#17191c"),
+    State.UP: StateStyle("#bfe3d3", "", "#10302a"),
+    State.DEGRADED: StateStyle("#f3e27a", "..", "#3a3200"),
+    State.SYNCING: StateStyle("#9ccdf0", "//", "#0b2c45"),
+    State.BOOTING: StateStyle("#d9a3c2", "\\\\", "#3d1530"),
+    State.NO_LEADER: StateStyle("#e69f00", "xx", "#2e1f00"),
+    State.UNREACHABLE: StateStyle("#a9adb3", "++", "#17191c"),
+    State.SEALED: StateStyle("#0072b2", "oo", "#ffffff"),
+    State.NO_QUORUM: StateStyle("#d55e00", "XX", "#ffffff"),
+    State.DOWN: StateStyle("#4a1a24", "--", "#ffffff"),
+    State.NOT_BUILT: StateStyle("#d5dbe2", "||", "#17191c"),
 }
 
 TEXT_COLOUR = "#1d2733"
@@ -61,4 +60,4 @@ BADGE_COLOURS = {
 
 def get_state_style(state: State | None) -> StateStyle:
     """Return the style of a state. An unknown state is drawn blank."""
-    return STATE_STYLES[state] if state is not None else StateStyle(BACKGROUND_COLOUR, "", ".", TEXT_COLOUR)
+    return STATE_STYLES[state] if state is not None else StateStyle(BACKGROUND_COLOUR, "", TEXT_COLOUR)

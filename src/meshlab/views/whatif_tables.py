@@ -50,17 +50,16 @@ class Statement(NamedTuple):
 def get_verdict(result: EvaluatedDesign) -> Statement:
     """Return the title of `Cluster.capacity` for the changed design."""
     headroom, day = result.headroom, result.resolved.day
-    outlook = CapacityOutlook(headroom, result.fits, result.resources, day, result.conditions.horizon_s)
-    first = outlook.findings[0]
+    forecast = CapacityOutlook(headroom, result.fits, result.resources, day, result.conditions.horizon_s)
+    first = forecast.findings[0]
     if math.isfinite(first.days):
         return Statement(_BAD, first.text)
-    is_doubtful = headroom.first_limit.status == "unknown" or headroom.quorum_lost
-    return Statement(_WARNING if is_doubtful else _GOOD, first.text)
+    is_uncertain = headroom.first_limit.status == "unknown" or headroom.quorum_lost
+    return Statement(_WARNING if is_uncertain else _GOOD, first.text)
 
 
-def list_warnings(result: EvaluatedDesign) -> list[Statement]:
+def list_warnings(result: EvaluatedDesign, verdict: str) -> list[Statement]:
     """Return what the verdict does not cover, but must not be missed in the tables."""
-    verdict = get_verdict(result).text
     warnings = [Statement(_WARNING, text) for text in result.headroom.sentences if text != verdict]
     riskiest = max(result.resources, key=lambda resource: resource.within_horizon, default=None)
     if riskiest and riskiest.within_horizon > NOTABLE_RISK:
@@ -77,9 +76,9 @@ def list_warnings(result: EvaluatedDesign) -> list[Statement]:
 
 def render_verdict(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
     """Render what is quick to compute: the verdict, the warnings, and the chains' requests at the peak."""
-    verdict, *warnings = (
-        f"{symbol} {render_message(text)}." for symbol, text in (get_verdict(result), *list_warnings(result))
-    )
+    first = get_verdict(result)
+    statements = first, *list_warnings(result, first.text)
+    verdict, *warnings = (f"{symbol} {render_message(text)}." for symbol, text in statements)
     return (
         f'<p class="meshlab-answer" aria-live="polite" style="max-width:70em">{verdict}</p>'
         f'<p style="max-width:70em">{"<br>".join(warnings)}</p>{_render_requests(result, baseline)}'
@@ -163,32 +162,24 @@ def _render_capacity(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:
     rows: list[tuple[str | Cell, ...]] = []
     for resource in result.resources[:_MAX_RESOURCE_ROWS]:
         previous = baseline_resources.get((resource.subject, resource.resource))
+        days = resource.days_left
         bar = render_interval_bar(
-            *(
-                value / DAYS
-                for value in (resource.days_left.low, resource.days_left.mid, resource.days_left.high)
-            ),
+            *(value / DAYS for value in (days.low, days.mid, days.high)),
             axis_range=axis_range,
             limit=horizon,
             baseline=previous.days_left.mid / DAYS if previous else None,
-            alt_text=f"runs out in {years(resource.days_left.mid)}",
+            alt_text=f"runs out in {years(days.mid)}",
         )
-        time_left = years(resource.days_left.mid) if resource.fits else "does not fit"
-        rows.append(
-            (
-                f"{resource.subject}, {resource.resource}",
-                time_left,
-                _to_cell(bar),
-                share(resource.within_horizon),
-            )
-        )
+        time_left = years(days.mid) if resource.fits else "does not fit"
+        name = f"{resource.subject}, {resource.resource}"
+        rows.append((name, time_left, _to_cell(bar), share(resource.within_horizon)))
     headings = [
         "resource",
         "runs out in",
         f"0 to {MOST_YEARS:.0f} years",
         f"risk within {span(result.conditions.horizon_s)}",
     ]
-    return html_table("meshlab-room", "Time until resources run out", headings, rows)
+    return html_table("meshlab-runout", "Time until resources run out", headings, rows)
 
 
 def _render_latency(result: EvaluatedDesign, baseline: EvaluatedDesign) -> str:

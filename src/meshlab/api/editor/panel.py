@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from html import escape
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, Concatenate, NamedTuple
 
 import ipywidgets as widgets
 
@@ -55,6 +55,19 @@ class _Revision[DesignT: Design](NamedTuple):
 
     design: DesignT
     edits: tuple[str, ...] = ()
+
+
+def _button_action[**P](method: Callable[Concatenate[Any, P], None]) -> Callable[Concatenate[Any, P], None]:
+    """Decorate the action of a button, which shows its own message, to show its error instead."""
+
+    def run(editor: DesignEditor[Any], /, *args: P.args, **kwargs: P.kwargs) -> None:
+        editor._show_message("▶ Working …")
+        try:
+            method(editor, *args, **kwargs)
+        except MeshlabError as error:
+            editor._show_message("<br>".join(map(render_message, f"✖ {error}".splitlines())), is_error=True)
+
+    return synchronized(run)
 
 
 class DesignEditor[DesignT: Design](Panel):
@@ -136,7 +149,9 @@ class DesignEditor[DesignT: Design](Panel):
         InputError
             `cluster` is not a cluster.
         """
-        _check_cluster(cluster)
+        if not isinstance(cluster, Design):
+            hint = "pass an edited copy, such as editor.cluster.update(...)"
+            raise InputError.single("edit()", f"expected a cluster, not {type(cluster).__name__}", hint)
         self._history.append(_Revision(cluster, (*self._history[-1].edits, description)))
         self._load_revision()
 
@@ -308,7 +323,7 @@ class DesignEditor[DesignT: Design](Panel):
         )
         self._file_input.observe(lambda _: self._on_typing(), names="value")
         self._save_button = widgets.Button(description="Save", layout={"width": "80px", "flex": "none"})
-        self._save_button.on_click(lambda _: self._run_action(self._request_save))
+        self._save_button.on_click(lambda _: self._request_save())
         return widgets.HBox([self._undo_button, self._file_input, self._save_button])
 
     @synchronized
@@ -318,15 +333,6 @@ class DesignEditor[DesignT: Design](Panel):
     @synchronized
     def _on_typing(self) -> None:
         self._show_message("")
-
-    @synchronized
-    def _run_action(self, action: Callable[[], None]) -> None:
-        """Run the action of a button, which shows its own message, or else show its error."""
-        self._show_message("▶ Working …")
-        try:
-            action()
-        except MeshlabError as error:
-            self._show_message("<br>".join(map(render_message, f"✖ {error}".splitlines())), is_error=True)
 
     def _show_message(self, markup: str, *, is_error: bool = False, confirms: Path | None = None) -> None:
         """Replace the message. Confirm exists only as long as the message that `confirms` a file."""
@@ -353,29 +359,26 @@ class DesignEditor[DesignT: Design](Panel):
         if self.cluster is not before:
             self._report(before, self._history[-1].edits[-1])
 
+    @_button_action
     def _apply_fields(self, names: Sequence[str], values: Mapping[str, str]) -> None:
         """Handle Apply. `names` has one component, or the machines of a pool; `values` has the changed fields."""
-
-        def apply() -> None:
-            subject = names[0] if len(names) == 1 else f"{len(names):,} workers"
-            old = find_component(self.cluster, names[0])  # None: the cluster itself
-            with warnings.catch_warnings(action="ignore", category=UserWarning):  # `advice` says the same
-                cluster = apply_fields(self.cluster, names, values)
-            hints = (
-                _describe_stale_price(old, values),
-                describe_stranded_rows(self.cluster, cluster),
-                self._describe_new_gaps(cluster),
-            )
-            advice = " ".join(filter(None, hints))
-            new_names = [
-                item.name for item in cluster if old and item.kind == old.kind and item not in self.cluster
-            ]
-            self._form.forget_typed()
-            self._edit_and_report(cluster, f"changed {subject}", advice)
-            if new_names:  # The component was renamed, and stays selected.
-                self._form.choose(new_names[0])
-
-        self._run_action(apply)
+        subject = names[0] if len(names) == 1 else f"{len(names):,} workers"
+        old = find_component(self.cluster, names[0])  # None: the cluster itself
+        with warnings.catch_warnings(action="ignore", category=UserWarning):  # `advice` says the same
+            cluster = apply_fields(self.cluster, names, values)
+        hints = (
+            _describe_stale_price(old, values),
+            describe_stranded_rows(self.cluster, cluster),
+            self._describe_new_gaps(cluster),
+        )
+        advice = " ".join(filter(None, hints))
+        new_names = [
+            item.name for item in cluster if old and item.kind == old.kind and item not in self.cluster
+        ]
+        self._form.forget_typed()
+        self._edit_and_report(cluster, f"changed {subject}", advice)
+        if new_names:  # The component was renamed, and stays selected.
+            self._form.choose(new_names[0])
 
     def _describe_new_gaps(self, cluster: DesignT) -> str:
         """Name the fields that an edit leaves assumed. Each of a component's `gaps` reads ``field: explanation``."""
@@ -384,33 +387,28 @@ class DesignEditor[DesignT: Design](Panel):
         fields = ", ".join(dict.fromkeys(gap.partition(":")[0] for gap in new - old))
         return f"Now assumed or unknown: {fields}." if fields else ""
 
+    @_button_action
     def _add_component(self, kind: str, values: Mapping[str, str]) -> None:
-        def add() -> None:
-            name = values["name"].strip()
-            cluster = add_component(self.cluster, kind, values)
-            self._form.forget_typed()
-            self._edit_and_report(cluster, f"added {name}", self._describe_new_gaps(cluster))
+        name = values["name"].strip()
+        cluster = add_component(self.cluster, kind, values)
+        self._form.forget_typed()
+        self._edit_and_report(cluster, f"added {name}", self._describe_new_gaps(cluster))
+        self._form.choose(name)
+
+    @_button_action
+    def _copy_machine(self, names: Sequence[str]) -> None:
+        name = choose_copy_name(self.cluster, names[-1])
+        cluster = self.cluster.add_machine(name, like=names[-1])
+        machine = cluster.machine(name)
+        is_assumed = machine.address and not is_specified(machine, "address")
+        advice = f"Its address is assumed to be {machine.address}." if is_assumed else ""
+        self._edit_and_report(cluster, f"added {name}", advice)
+        if len(names) == 1:
             self._form.choose(name)
 
-        self._run_action(add)
-
-    def _copy_machine(self, names: Sequence[str]) -> None:
-        def add_copy() -> None:
-            name = choose_copy_name(self.cluster, names[-1])
-            cluster = self.cluster.add_machine(name, like=names[-1])
-            machine = cluster.machine(name)
-            is_assumed = machine.address and not is_specified(machine, "address")
-            advice = f"Its address is assumed to be {machine.address}." if is_assumed else ""
-            self._edit_and_report(cluster, f"added {name}", advice)
-            if len(names) == 1:
-                self._form.choose(name)
-
-        self._run_action(add_copy)
-
+    @_button_action
     def _remove_component(self, names: Sequence[str]) -> None:
-        self._run_action(
-            lambda: self._edit_and_report(self.cluster.remove(names[-1]), f"removed {names[-1]}")
-        )
+        self._edit_and_report(self.cluster.remove(names[-1]), f"removed {names[-1]}")
 
     @synchronized
     def _undo_and_report(self) -> None:
@@ -419,6 +417,7 @@ class DesignEditor[DesignT: Design](Panel):
             self.undo()
             self._report(before, f"undone: {edits[-1]}")
 
+    @_button_action
     def _request_save(self) -> None:
         """Handle Save. It never replaces a file without asking, however often it is pressed."""
         if self._form.describe_unapplied():
@@ -441,8 +440,9 @@ class DesignEditor[DesignT: Design](Panel):
     @synchronized
     def _confirm(self) -> None:
         if path := self._unconfirmed_file:
-            self._run_action(lambda: self._save_and_report(path))
+            self._save_and_report(path)
 
+    @_button_action
     def _save_and_report(self, path: Path) -> None:
         notices = list(self._write(arguments.check_path("file", path)).notices)
         self.file = path
@@ -478,9 +478,3 @@ def _describe_stale_price(component: object, values: Mapping[str, str]) -> str:
 
 def _render_orders(design: EvaluatedDesign) -> str:
     return render_purchases(design.resolved.spec, design.conditions.horizon_s, design.conditions.growth)
-
-
-def _check_cluster(cluster: object) -> None:
-    if not isinstance(cluster, Design):
-        hint = "pass an edited copy, such as editor.cluster.update(...)"
-        raise InputError.single("edit()", f"expected a cluster, not {type(cluster).__name__}", hint)

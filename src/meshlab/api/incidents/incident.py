@@ -389,7 +389,7 @@ class Incident(AnalysedIncident):
         from meshlab.views.plots.findings import plot_findings
 
         if self.recorded:
-            return finish_plot(self._build_replay_panel().lanes(ax), ax)
+            return finish_plot(self._build_replay_panel().plot_states(ax), ax)
         findings = numbered(self._summary)
         finding_numbers = numbers(self._summary)
         top_cause = self._summary.first_cause

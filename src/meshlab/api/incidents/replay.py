@@ -127,7 +127,7 @@ class IncidentReplay(Result):
         The default `view` is ``"requests"`` if a series measured them, or if they fail while their chain stays up.
         """
         from meshlab.views.plots.failed_requests import has_failed_requests, plot_failed_requests
-        from meshlab.views.plots.replay import plot_replay_lanes
+        from meshlab.views.plots.replay import plot_replay_states
 
         if view not in (None, "requests", "states"):
             raise UnknownComponent(str(view), ("requests", "states"), "view")
@@ -137,7 +137,7 @@ class IncidentReplay(Result):
             if ax is None:
                 figure.axes[0].set_title(comparison.check.verdict, loc="left", fontsize=10.5)
         else:
-            figure = plot_replay_lanes(self._topology, comparison.observed, comparison.predicted, ax)
+            figure = plot_replay_states(self._topology, comparison.observed, comparison.predicted, ax)
         return finish_plot(figure, ax, self.title)
 
     def diagram(self, at: TimeArgument = None) -> Figure | Axes:

@@ -3,16 +3,16 @@
 The panel keeps no state of its own. It reads the run's journal, so a new panel attaches after a kernel restart.
 """
 
-from __future__ import annotations
-
 import shlex
 import threading
 import time
 from collections.abc import Callable, Sequence
 from html import escape
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
 
+import ipywidgets as widgets
+
+from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
@@ -36,12 +36,12 @@ from meshlab.views.panels.components.approval import (
 from meshlab.views.panels.components.background import LatestRequestWorker
 from meshlab.views.panels.components.cluster_view import ClusterView, StateReader
 from meshlab.views.panels.components.destination import describe_aws_account, render_destination
+from meshlab.views.panels.components.diagram import render_diagram_image
 from meshlab.views.panels.components.gate import NotYet, is_preapproved
 from meshlab.views.panels.components.panel import (
     RECONNECT_ADVICE,
     Panel,
     build_split,
-    set_if_changed,
     synchronized,
 )
 from meshlab.views.panels.components.run_status import (
@@ -56,13 +56,6 @@ from meshlab.views.panels.components.run_status import (
 )
 from meshlab.views.panels.components.step_preview import StepImpacts, render_step_preview
 from meshlab.views.panels.components.steps import StepList, format_state_counts, render_steps
-from meshlab.views.pictures import Picture
-from meshlab.views.topology.plot import plot_topology
-
-if TYPE_CHECKING:
-    import ipywidgets as widgets
-
-    from meshlab.live.target import Target
 
 POLL_S = 0.5
 IDLE_POLL_S = 1.0
@@ -355,12 +348,9 @@ class BringUpPanel(Panel):
         """Return the static view that a saved notebook shows."""
         labels = self._build_step_labels()
         heading = f"{self.plan.title}, {len(self.plan)} steps: {format_state_counts(labels)}"
-        figure = plot_topology(self.topology, timeline_state=self._cluster_view.states, compact=True)
-        picture = Picture(figure, self._cluster_view.describe()).html()
+        image = render_diagram_image(self.topology, self._cluster_view.states, self._cluster_view.describe())
         steps = render_steps((state, self.plan[name].title) for name, state in labels.items())
-        return (
-            f"<p><b>{escape(heading)}</b></p>{picture}<details><summary>All steps</summary>{steps}</details>"
-        )
+        return f"<p><b>{escape(heading)}</b></p>{image}<details><summary>All steps</summary>{steps}</details>"
 
     @synchronized
     def _summarize(self) -> str:
@@ -375,7 +365,7 @@ class BringUpPanel(Panel):
         return self._account_worker.wait_until_idle() and self._cluster_view.settle()
 
     def _show_account(self, account: str) -> None:
-        set_if_changed(self._destination, render_destination(self.plan, self.target, account))
+        self._destination.value = render_destination(self.plan, self.target, account)
 
     def widget(self) -> widgets.VBox:
         """Return the panel's widget, which follows the run from now on."""
@@ -384,8 +374,6 @@ class BringUpPanel(Panel):
         return container
 
     def _build(self) -> Sequence[widgets.Widget]:
-        import ipywidgets as widgets
-
         self._status, self._log, self._preview, self._prompt = (widgets.HTML() for _ in range(4))
         self._step_log, self._destination = widgets.HTML(), widgets.HTML()
         self._changes = widgets.HTML(render_plan_changes(self.plan, self.topology, self._spec_edits))
@@ -396,7 +384,7 @@ class BringUpPanel(Panel):
         self._approval_input = widgets.Text(description="Approval", continuous_update=True, **auto_width)
         self._approval_input.observe(lambda _: self._show_message(""), names="value")
         self._steps = StepList(
-            stands=self._build_step_labels(),
+            states=self._build_step_labels(),
             phases=phases(self.plan, self.topology),
             irreversible=[step.id for step in self.plan.changes if is_irreversible(self.plan, step)],
         )
@@ -419,31 +407,29 @@ class BringUpPanel(Panel):
         beside = widgets.VBox([self._changes, self.diagram]).add_class("meshlab-beside")
         return [build_split(controls, beside), widgets.VBox([self._log]).add_class("meshlab-log-box")]
 
+    def _create_button(
+        self, text: str, tooltip: str, action: Callable[[], None], busy_label: str = "Starting"
+    ) -> widgets.Button:
+        button = widgets.Button(description=text, tooltip=tooltip)
+        button.on_click(lambda _: self._on_click(button, action, busy_label))
+        return button
+
     def _build_buttons(self) -> list[widgets.Button]:
-        import ipywidgets as widgets
-
-        def make_button(
-            text: str, tooltip: str, action: Callable[[], None], busy_label: str = "Starting"
-        ) -> Any:
-            control = widgets.Button(description=text, tooltip=tooltip)
-            control.on_click(lambda _: self._on_click(control, action, busy_label))
-            return control
-
-        self._next = make_button("Next step", "Run one step, then pause", self._run_next_step)
-        self._run_to = make_button(
+        self._next = self._create_button("Next step", "Run one step, then pause", self._run_next_step)
+        self._run_to = self._create_button(
             "Run to here",
             "Run up to and including the selected step",
             lambda: self._run_until(self._steps.chosen),
         )
-        self._run_all = make_button(
+        self._run_all = self._create_button(
             "Run all",
             "Run the remaining steps, pausing before irreversible ones",
             lambda: self._advance(RunHandle.resume),
         )
-        self._pause = make_button(
+        self._pause = self._create_button(
             "Pause", "Let running steps finish and start no more", self.pause, "Pausing"
         )
-        self._abort = make_button(
+        self._abort = self._create_button(
             "Abort", "Stop the runner now; nothing is rolled back", self.abort, "Stopping"
         )
         return [self._next, self._run_to, self._run_all, self._pause, self._abort]
@@ -470,7 +456,7 @@ class BringUpPanel(Panel):
     @synchronized
     def _show_selection(self) -> None:
         step = self.plan[self._steps.chosen]
-        set_if_changed(self._preview, render_step_preview(self.plan, step, self._step_impacts, self.topology))
+        self._preview.value = render_step_preview(self.plan, step, self._step_impacts, self.topology)
         self._show_steps()
         self._refresh()
 
@@ -492,9 +478,9 @@ class BringUpPanel(Panel):
         selected = self.plan[self._steps.chosen] if self._steps.chosen else None
         self._cluster_view.follow(self.steps, selected, is_running=is_running)
         prompt = render_approval_prompt(self.plan, self._approval_input.value, self.run is not None)
-        set_if_changed(self._prompt, prompt)
+        self._prompt.value = prompt
         if self.run is not None:  # The summary is for the approval. The diagram needs its space.
-            set_if_changed(self._changes, "")
+            self._changes.value = ""
         if self._state == "needs-you":
             self._approval_input.disabled = False  # for a phrase that names data to wipe
         elif self.run is not None or not self.plan.changes:
@@ -520,21 +506,19 @@ class BringUpPanel(Panel):
         )
         numbered = enumerate(self.plan, 1)
         with self._steps.hold_sync():
-            self._steps.stands = self._build_step_labels()
+            self._steps.states = self._build_step_labels()
             self._steps.titles = [
                 [step.id, f"{n}. {step.title}"] for n, step in numbered if step.id not in folded
             ]
         self._bar.value = len(self._completed_steps)
-        set_if_changed(self._log, self.log_html())
-        set_if_changed(self._step_log, self.log_html(self._steps.chosen) if self._steps.chosen else "")
+        self._log.value = self.log_html()
+        self._step_log.value = self.log_html(self._steps.chosen) if self._steps.chosen else ""
 
     @synchronized
     def _show_status(self) -> None:
         is_error = self._message.startswith("✖") or self._state in FAILURE_HEADLINES
         lines = [*self._build_status_lines(), *self._message.splitlines()]
-        set_if_changed(
-            self._status, render_run_status(self._run_status, lines, self._warnings, is_error=is_error)
-        )
+        self._status.value = render_run_status(self._run_status, lines, self._warnings, is_error=is_error)
         self._bar.bar_style = "danger" if is_error else "success" if self._state == "done" else "info"
 
     def _enable_buttons(self) -> None:

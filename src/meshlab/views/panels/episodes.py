@@ -2,19 +2,15 @@
 diagnosis.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
+
+import ipywidgets as widgets
 
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.report.from_logs.content import episode_line
 from meshlab.incident.summary.records import Summary
 from meshlab.views.diagnosis import render_diagnosis
-from meshlab.views.panels.components.panel import Panel, set_if_changed, synchronized
-
-if TYPE_CHECKING:
-    import ipywidgets as widgets
+from meshlab.views.panels.components.panel import Panel, synchronized
 
 
 class EpisodePanel(Panel):
@@ -32,8 +28,6 @@ class EpisodePanel(Panel):
         return render_diagnosis(self._summary)
 
     def _build(self) -> Sequence[widgets.Widget]:
-        import ipywidgets as widgets
-
         summary = self._summary
         picker = widgets.Dropdown(
             options=[(episode_line(summary, index), index) for index in range(len(summary.episodes))],
@@ -53,7 +47,7 @@ class EpisodePanel(Panel):
         self._refresh()
 
     def _refresh(self) -> None:
-        set_if_changed(self._diagnosis, self.html())
+        self._diagnosis.value = self.html()
 
     def __repr__(self) -> str:
         return f"EpisodePanel: {self._summary.headline}"

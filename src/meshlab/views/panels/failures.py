@@ -1,11 +1,9 @@
 """A panel in which a click fails a component, a client or a provider, and a table shows the effect on services."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING
 
-from meshlab.base.reporting.html import html_table, render_message
+import ipywidgets as widgets
+
 from meshlab.model import RaftGroup, State, Topology
 from meshlab.model.failover import failover_assumptions
 from meshlab.model.network.internet import list_uplink_assumptions
@@ -13,30 +11,26 @@ from meshlab.model.omissions import list_omissions
 from meshlab.model.resolved_design import resolve
 from meshlab.simulate.verdict.outcome import settle_outcome
 from meshlab.views.failure_headline import build_headline
-from meshlab.views.panels.components.diagram import Diagram
+from meshlab.views.panels.components.diagram import Diagram, render_diagram_image
 from meshlab.views.panels.components.heap import freeze_heap
 from meshlab.views.panels.components.panel import (
     Panel,
     build_split,
     render_caveat,
     render_collapsed,
+    render_service_table,
     render_side_by_side,
     synchronized,
 )
-from meshlab.views.pictures import Picture
 from meshlab.views.shortlist import (
     describe_omitted,
     describe_unaffected,
     list_service_rows,
     most_affected,
 )
-from meshlab.views.state_badges import make_state_cell, render_png
+from meshlab.views.state_badges import make_state_cell
 from meshlab.views.topology.drawing import mark_outcome
-from meshlab.views.topology.plot import plot_topology
 from meshlab.views.topology.services import count_connected, list_common_causes
-
-if TYPE_CHECKING:
-    import ipywidgets as widgets
 
 
 class FailurePanel(Panel):
@@ -156,7 +150,7 @@ class FailurePanel(Panel):
         group = next((candidate for candidate in self.topology.raft_groups if candidate.name == name), None)
         if group is None:
             return self._describe_pods(name)
-        connected = count_connected(self.topology, self._diagram_states, self.voters_up(group))
+        connected = count_connected(self.topology, self._diagram_states, self._list_running_voters(group))
         margin = connected - group.quorum
         if margin < 0:
             return f"{connected} of {len(group.voters)} voters, {group.quorum} needed"
@@ -171,7 +165,7 @@ class FailurePanel(Panel):
             details.append(f"peak load {100 * row.load:,.0f} %")
         return "; ".join(filter(None, details))
 
-    def voters_up(self, group: RaftGroup) -> tuple[str, ...]:
+    def _list_running_voters(self, group: RaftGroup) -> tuple[str, ...]:
         """Return the running voters of a Raft group."""
         machines = (
             self.topology.machine(voter)
@@ -183,14 +177,6 @@ class FailurePanel(Panel):
             for machine in machines
             if not {machine.name, machine.host, machine.zone, machine.site}.intersection(self._outcome.down)
         )
-
-    def picture(self) -> bytes:
-        """Return the topology diagram with current states as a PNG."""
-        return render_png(plot_topology(self.topology, timeline_state=self._diagram_states))
-
-    def settle(self) -> bool:
-        """Return True: this panel displays each change before the call that made it returns."""
-        return True
 
     def describe(self) -> str:
         """Return the title that `Cluster.fail` has for the same failures."""
@@ -220,25 +206,16 @@ class FailurePanel(Panel):
             else:
                 rows.append((name, "unknown" if is_unknown else make_state_cell(state), margin))
         omitted += describe_unaffected(up_count)
-        caption = self._headline.answer
-        columns = ["service", "state", "quorum or pods"]
-        table = (
-            html_table("meshlab-verdicts", caption, columns, rows)
-            if rows
-            else f"<p>{render_message(caption)}</p>"
-        )
-        return (
-            render_caveat(self._headline.caveat)
-            + table
-            + "".join(f"<p>{render_message(note)}</p>" for note in omitted)
-            + render_collapsed(f"Assumptions ({len(self._notes)})", self._notes)
-        )
+        headings = ["service", "state", "quorum or pods"]
+        table = render_service_table("meshlab-verdicts", self._headline.answer, headings, rows, omitted)
+        assumptions = render_collapsed(f"Assumptions ({len(self._notes)})", self._notes)
+        return render_caveat(self._headline.caveat) + table + assumptions
 
     @synchronized
     def html(self) -> str:
-        """Return the static HTML shown in a saved notebook: the table beside a picture of the diagram."""
-        figure = plot_topology(self.topology, timeline_state=self._diagram_states, compact=True)
-        return render_side_by_side(self.table(only_affected=True), Picture(figure, self.describe()).html())
+        """Return the static HTML shown in a saved notebook: the table beside an image of the diagram."""
+        image = render_diagram_image(self.topology, self._diagram_states, self.describe())
+        return render_side_by_side(self.table(only_affected=True), image)
 
     def regions(self) -> dict[str, str]:
         return {"meshlab-verdict-box": "Service states"}
@@ -249,8 +226,6 @@ class FailurePanel(Panel):
     @synchronized
     def build_view(self, *controls: widgets.Widget, inspect_label: str = "inspect") -> widgets.Widget:
         """Create the table and the diagram. A panel that embeds them can put its `controls` below the table."""
-        import ipywidgets as widgets
-
         self.diagram = Diagram(self.topology, on_toggle=self._toggle, inspect_label=inspect_label)
         self._verdicts = widgets.HTML().add_class("meshlab-verdict-box")
         reset_button = widgets.Button(description="Clear all failures", layout={"width": "max-content"})

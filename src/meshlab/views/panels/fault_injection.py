@@ -27,10 +27,12 @@ from meshlab.incident.record import HEADER_FILE, TIMELINE_FILE
 from meshlab.incident.recording_folder import is_interrupted
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Timeline, Topology
+from meshlab.views.images import render_image, render_png
 from meshlab.views.panels.components.fault_options import FaultOption, list_fault_options
 from meshlab.views.panels.components.gate import NotYet, is_preapproved
-from meshlab.views.panels.components.panel import Panel, set_if_changed, synchronized
-from meshlab.views.state_badges import render_image, render_png, render_status
+from meshlab.views.panels.components.panel import Panel, synchronized
+from meshlab.views.plots.timeline import plot_timeline
+from meshlab.views.state_badges import render_status
 
 BASELINE_S, RECORDING_S = 10.0, 75.0
 """Recording time before the fault, and in total."""
@@ -347,8 +349,6 @@ class BreakPanel(Panel):
             return f"<p>{escape(self._describe_faults())}</p>"
         if not self.recorded:
             return f"<p>○ {escape(self._get_button_label())}: no incident recorded yet</p>"
-        from meshlab.views.plots.timeline import plot_timeline
-
         observed = Timeline.from_dict(json.loads((self.folder / TIMELINE_FILE).read_text(encoding="utf-8")))
         title = "Component states observed by external probes"
         figure = plot_timeline(observed, topology=self.topology, title=title, zoom=True)
@@ -444,7 +444,7 @@ class BreakPanel(Panel):
             )
         self._bar.value = self.seconds if self.recorded else self._elapsed_s
         markup = "<br>".join(escape(text) for text in (self.status(), faults, self._message) if text)
-        set_if_changed(self._status, render_status(markup, is_error="✖" in markup))
+        self._status.value = render_status(markup, is_error="✖" in markup)
 
     def __repr__(self) -> str:
         outcome = f": recorded {self.fault.title}" if self.recorded else ""

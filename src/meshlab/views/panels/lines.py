@@ -1,11 +1,10 @@
 """A notebook panel that embeds the interactive log viewer."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from html import escape
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+import ipywidgets as widgets
 
 from meshlab.base.reporting.blocks import Section
 from meshlab.incident.report.blocks import Page
@@ -13,9 +12,6 @@ from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import EVERY_LINE, lines
 from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewer
 from meshlab.views.panels.components.panel import Panel
-
-if TYPE_CHECKING:
-    import ipywidgets as widgets
 
 _THEME_CSS = (
     ".meshlab-lines-panel iframe { color-scheme: light; }"
@@ -47,8 +43,6 @@ class LinesPanel(Panel):
         return f"<p>{self._log_data['total']:,} timestamped log records from {components}.</p>"
 
     def _build(self) -> Sequence[widgets.Widget]:
-        import ipywidgets as widgets
-
         if not self._log_data:
             return [widgets.HTML(self.html())]
         page = Page("Log explorer", "", (Section("All logs on one timeline", (EVERY_LINE,)),))
@@ -62,9 +56,6 @@ class LinesPanel(Panel):
                 f'<iframe title="log explorer" sandbox="allow-scripts" {style} srcdoc="{document}"></iframe>'
             )
         ]
-
-    def _refresh(self) -> None:
-        """Do nothing: the iframe manages its state."""
 
     def __repr__(self) -> str:
         return f"LinesPanel of {self._log_data.get('total', 0):,} lines"

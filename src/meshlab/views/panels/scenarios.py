@@ -1,36 +1,36 @@
 """A panel that simulates a failure scenario and shows downtime, the diagram over time and a state timeline."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from html import escape
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-from meshlab.base.reporting.html import html_table, render_message
+import ipywidgets as widgets
+
 from meshlab.base.units import humanize_duration
 from meshlab.model import Interval, State, Timeline, Topology
 from meshlab.review.blockers import describe_blockers
+from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.requests.course import RequestCourse, apply_requests, follow_requests
 from meshlab.simulate.run.prediction import Prediction
 from meshlab.simulate.run.run import simulate
 from meshlab.simulate.scenario.file import load_scenario
 from meshlab.simulate.scenario.scenario import Scenario
+from meshlab.views.images import render_svg_image
 from meshlab.views.panels.components.background import LatestRequestWorker
-from meshlab.views.panels.components.diagram import TimelineDiagram, describe_states
+from meshlab.views.panels.components.diagram import TimelineDiagram, describe_states, render_diagram_image
 from meshlab.views.panels.components.panel import (
     STALE_CSS_CLASS,
     Panel,
     build_split,
     render_caveat,
     render_collapsed,
+    render_service_table,
     render_side_by_side,
-    set_if_changed,
     synchronized,
 )
-from meshlab.views.pictures import Picture
 from meshlab.views.plots.request_load import plot_request_load
+from meshlab.views.plots.timeline import plot_timeline
 from meshlab.views.shortlist import (
     describe_omitted,
     describe_unaffected,
@@ -39,14 +39,7 @@ from meshlab.views.shortlist import (
     list_service_rows,
     most_affected,
 )
-from meshlab.views.state_badges import render_png, render_status, render_svg_image
-from meshlab.views.topology.plot import plot_topology
-
-if TYPE_CHECKING:
-    import ipywidgets as widgets
-    from matplotlib.figure import Figure
-
-    from meshlab.simulate.parameters import Parameters
+from meshlab.views.state_badges import render_status
 
 REPLICATE_CHOICES = (5, 20, 50, 200)
 
@@ -146,7 +139,7 @@ class ScenarioPanel(Panel):
             self._show_status(
                 "▶", f"simulating {self.request.scenario}, {self.request.replicates} replicates …"
             )
-            for output in (self._table, self._lanes, self.diagram):
+            for output in (self._table, self._plots, self.diagram):
                 output.add_class(STALE_CSS_CLASS)
         self._worker.submit(self.request)
 
@@ -173,7 +166,9 @@ class ScenarioPanel(Panel):
 
     def _add_timeline(self, result: ScenarioPanelResult) -> ScenarioPanelResult:
         alt_text = f"Component states in a typical run of {result.request.scenario}"
-        html = render_svg_image(self._plot(result), alt_text)
+        title = f"{result.request.scenario}: component states in a typical run"
+        figure = plot_timeline(result.prediction.typical(), topology=self.topology, title=title, zoom=True)
+        html = render_svg_image(figure, alt_text)
         if failing := [course for course in result.requests.values() if course.median_failed_s]:
             title = f"{result.request.scenario}: what users see in that run"
             figure = plot_request_load(failing, title, timeline=result.prediction.typical())
@@ -202,14 +197,14 @@ class ScenarioPanel(Panel):
             names = affected
         rows = []
         for name in names:
-            outlook = self.prediction.services[name]
-            spread = f"{humanize_duration(outlook.p05)} to {humanize_duration(outlook.p95)}"
-            recovered = "no: downtime is a lower bound" if outlook.truncated else "yes"
+            service = self.prediction.services[name]
+            spread = f"{humanize_duration(service.p05)} to {humanize_duration(service.p95)}"
+            recovered = "no: downtime is a lower bound" if service.truncated else "yes"
             row = [
                 name,
-                humanize_duration(outlook.p50),
+                humanize_duration(service.p50),
                 spread,
-                humanize_duration(outlook.degraded_p50),
+                humanize_duration(service.degraded_p50),
                 recovered,
             ]
             if courses:
@@ -217,25 +212,13 @@ class ScenarioPanel(Panel):
             rows.append(row)
         horizon = humanize_duration(self.prediction.horizon)
         caption = f"{self.chosen}: {self.replicates} replicates of {horizon} each"
+        headings = ["service", "downtime (median)", "90 % interval", "degraded (median)", "recovered"]
+        if courses:
+            headings.append("failed requests")
+        table = render_service_table("meshlab-prediction", caption, headings, rows, notes)
         assumptions = self.prediction.assumptions
-        table = html_table(
-            "meshlab-outlook",
-            caption,
-            [
-                "service",
-                "downtime (median)",
-                "90 % interval",
-                "degraded (median)",
-                "recovered",
-                *(["failed requests"] if courses else []),
-            ],
-            rows,
-        )
-        if not rows:
-            table = f"<p>{render_message(caption)}</p>"
-        omitted = "".join(f"<p>{render_message(note)}</p>" for note in notes)
         caveat = render_caveat(describe_blockers(self.topology))
-        return caveat + table + omitted + render_collapsed(f"Assumptions ({len(assumptions)})", assumptions)
+        return caveat + table + render_collapsed(f"Assumptions ({len(assumptions)})", assumptions)
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook: the table beside the diagram at the first failure."""
@@ -246,29 +229,13 @@ class ScenarioPanel(Panel):
             for interval in (*timeline.intervals, *self.answer.replicas)
             if interval.start <= time < interval.end
         }
-        figure = plot_topology(self.topology, timeline_state=states, compact=True)
         description = f"At {humanize_duration(time)}: {describe_states(states)}"
-        return render_side_by_side(self.table(only_affected=True), Picture(figure, description).html())
-
-    def lanes(self) -> bytes:
-        """Return the timeline of a typical replicate as a PNG."""
-        return render_png(self._plot(self.answer), dpi=76)
-
-    def _plot(self, result: ScenarioPanelResult) -> Figure:
-        from meshlab.views.plots.timeline import plot_timeline
-
-        title = f"{result.request.scenario}: component states in a typical run"
-        return plot_timeline(result.prediction.typical(), topology=self.topology, title=title, zoom=True)
+        image = render_diagram_image(self.topology, states, description)
+        return render_side_by_side(self.table(only_affected=True), image)
 
     def _build(self) -> Sequence[widgets.Widget]:
-        import ipywidgets as widgets
-
-        make_layout = widgets.Layout
         scenario_picker = widgets.Dropdown(
-            options=list(self.scenarios),
-            value=self.chosen,
-            description="scenario",
-            layout=make_layout(width="340px"),
+            options=list(self.scenarios), value=self.chosen, description="scenario", layout={"width": "340px"}
         )
         replicate_picker = widgets.Dropdown(
             options=sorted({*REPLICATE_CHOICES, self.replicates}),
@@ -277,30 +244,30 @@ class ScenarioPanel(Panel):
         )
         scenario_picker.observe(lambda change: self._update_request(scenario=change["new"]), names="value")
         replicate_picker.observe(lambda change: self._update_request(replicates=change["new"]), names="value")
-        self._status, self._table, self._lanes = widgets.HTML(), widgets.HTML(), widgets.HTML()
+        self._status, self._table, self._plots = widgets.HTML(), widgets.HTML(), widgets.HTML()
         controls = widgets.HBox(
-            [scenario_picker, replicate_picker, self._status], layout=make_layout(flex_flow="row wrap")
+            [scenario_picker, replicate_picker, self._status], layout={"flex_flow": "row wrap"}
         )
         self.diagram = TimelineDiagram(self.topology, self.prediction.typical())
-        return [controls, build_split([self._table], self.diagram), self._lanes]
+        return [controls, build_split([self._table], self.diagram), self._plots]
 
     def _refresh(self) -> None:
         if self._container is None:
             return
         if not self.answer.timeline_html:
             self.answer = self._add_timeline(self.answer)
-        set_if_changed(self._table, self.table())
-        set_if_changed(self._lanes, self.answer.timeline_html)
+        self._table.value = self.table()
+        self._plots.value = self.answer.timeline_html
         timeline = self.prediction.typical()
         loads = [load for course in self.answer.requests.values() for load in course.list_loads(timeline)]
         self.diagram.set_timeline(timeline, _find_first_failure(timeline), self.answer.replicas, loads)
         if self.answer.request == self.request:
-            for output in (self._table, self._lanes, self.diagram):
+            for output in (self._table, self._plots, self.diagram):
                 output.remove_class(STALE_CSS_CLASS)
             self._show_status("●", f"{self.chosen} simulated")
 
     def _show_status(self, symbol: str, text: str, *, is_error: bool = False) -> None:
-        set_if_changed(self._status, render_status(f"{symbol} {escape(text)}", is_error=is_error))
+        self._status.value = render_status(f"{symbol} {escape(text)}", is_error=is_error)
 
     def __repr__(self) -> str:
         return f"ScenarioPanel: {self.chosen}, {self.replicates} replicates of {self.topology.name}"

@@ -1,18 +1,17 @@
 """The what-if panel, with sliders for growth, planning horizon, traffic, inter-site delay and workers."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from html import escape
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import ipywidgets as widgets
 
 from meshlab.base.errors import MeshlabError
 from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
+from meshlab.capacity.progress import Progress
+from meshlab.capacity.report import compute_answers
 from meshlab.capacity.report.formatting import span
 from meshlab.capacity.whatif.change import Change, get_max_inter_site_latency, resolve_change
 from meshlab.model import Topology
@@ -22,13 +21,10 @@ from meshlab.views.links import render_link
 from meshlab.views.panels.components.outputs import BackgroundOutputs
 from meshlab.views.panels.components.panel import Panel, synchronized
 from meshlab.views.panels.components.purchases import render_purchases
+from meshlab.views.plots.plan_files import WrittenPlan, write_plans
 from meshlab.views.progress_bar import render_progress_bar
 from meshlab.views.state_badges import render_status
 from meshlab.views.whatif_tables import get_verdict, render_tables, render_verdict
-
-if TYPE_CHECKING:
-    from meshlab.capacity.progress import Progress
-    from meshlab.views.plots.plan_files import WrittenPlan
 
 SECONDS_PER_MONTH = 31_557_600.0 / 12
 DEFAULT_MONTHS = 24
@@ -77,6 +73,7 @@ class WhatIfPanel(Panel):
         self.seed = seed
         self.change = Change()
         self.months = DEFAULT_MONTHS
+        self._base: EvaluatedDesign | None = None
         self._edits: Sequence[str] = ()
         self._outputs: BackgroundOutputs[_Experiment] | None = None  # None until the widgets are built
         self._syncing_controls = False  # true while code sets the sliders, whose events are then ignored
@@ -88,10 +85,14 @@ class WhatIfPanel(Panel):
         return self.months * SECONDS_PER_MONTH
 
     @property
+    @synchronized
     def base(self) -> EvaluatedDesign:
         """The design with the sliders at their defaults."""
         conditions = Conditions(DEFAULT_MONTHS * SECONDS_PER_MONTH, samples=self.samples, seed=self.seed)
-        return EvaluatedDesign(resolve(self.topology), conditions)
+        base = EvaluatedDesign(resolve(self.topology), conditions)
+        if self._base is None or base != self._base:  # Otherwise its figures are computed already.
+            self._base = base
+        return self._base
 
     @property
     @synchronized
@@ -99,7 +100,8 @@ class WhatIfPanel(Panel):
         """The design at the current sliders. Its figures are computed when they are read."""
         conditions = Conditions(self.horizon, self.change.growth, samples=self.samples, seed=self.seed)
         changed = resolve_change(resolve(self.topology), replace(self.change, growth=1.0))
-        return EvaluatedDesign(changed, conditions)
+        answer, base = EvaluatedDesign(changed, conditions), self.base
+        return base if answer == base else answer
 
     @synchronized
     def set_topology(self, topology: Topology, edits: Sequence[str]) -> None:
@@ -185,9 +187,6 @@ class WhatIfPanel(Panel):
         InputError
             The folder cannot be written to.
         """
-        from meshlab.capacity.report import compute_answers
-        from meshlab.views.plots.plan_files import write_plans
-
         self.folder.mkdir(parents=True, exist_ok=True)
         with self._lock:
             answer, changes = self.answer, self.describe_changes()

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 _BEST_COLOUR = "#0072b2"
 _OTHER_COLOUR = "#b8c4cf"
-_LABEL_ROOM = 1.6
+_AXIS_LENGTH = 1.6
 """The length of the axis, as a multiple of the longest bar."""
 _MAX_LABEL_WIDTH = 24
 
@@ -58,6 +58,6 @@ def _draw_bars(axes: Axes, series: BarSeries) -> None:
     texts = [text.removeprefix("✖ ") for text in series.texts]
     axes.bar_label(bars, texts, padding=4, fontsize=9, color=style.TEXT_COLOUR)
     axes.set_title(series.heading, loc="left", fontsize=10, color=style.TEXT_COLOUR)
-    axes.set(xlim=(0, _LABEL_ROOM * max(lengths) or 1), xticks=[])
+    axes.set(xlim=(0, _AXIS_LENGTH * max(lengths) or 1), xticks=[])
     axes.tick_params(axis="y", length=0)
     axes.spines[["top", "right", "bottom"]].set_visible(False)

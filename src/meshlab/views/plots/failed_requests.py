@@ -1,24 +1,25 @@
 """The failed requests of an incident over time: as measured, and in its replay."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, tzinfo
-from typing import TYPE_CHECKING, Literal, NamedTuple, cast
+from typing import Literal, NamedTuple
 
 import numpy as np
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
+from matplotlib.ticker import StrMethodFormatter
 
+from meshlab.incident.impact.assessment import IncidentImpact
 from meshlab.incident.report.compared_requests import mark_stale_steps
+from meshlab.incident.report.comparison import Comparison
 from meshlab.views import style
-from meshlab.views.plots.replay import label_clock_times
+from meshlab.views.plots.axes import (
+    add_side_legend,
+    get_or_create_axes,
+    style_axes,
+)
+from meshlab.views.plots.time_axis import label_clock_times
 from meshlab.views.plots.timeline import WIDTH_INCHES
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-
-    from meshlab.incident.impact.assessment import IncidentImpact
-    from meshlab.incident.report.comparison import Comparison
 
 _LABELS = {"failed": "observed", "stale": "stale answers", "predicted": "predicted"}
 _COLOURS = ("#d55e00", "#0072b2", "#009e73", "#cc79a7")
@@ -48,12 +49,7 @@ def plot_failed_requests(
 
     Several services have lines in place of areas, whose colours would mix.
     """
-    from matplotlib.figure import Figure
-    from matplotlib.ticker import StrMethodFormatter
-
-    if ax is None:
-        figure = Figure(figsize=(WIDTH_INCHES, 2.8), layout="constrained", facecolor=style.BACKGROUND_COLOUR)
-        ax = figure.subplots()
+    figure, ax = get_or_create_axes(ax, (WIDTH_INCHES, 2.8))
     curves = list(_iter_curves(impact, comparison))
     failing = {one.service for one in curves if (one.shares > 0).any() or (one.per_second > 0).any()}
     names = dict.fromkeys(curve.service for curve in curves if curve.service in failing or not failing)
@@ -84,15 +80,10 @@ def plot_failed_requests(
     label_clock_times(ax, start, zone)
     ax.set_ylabel("failed requests per second" if is_counted else "failed requests [%]")
     ax.yaxis.set_major_formatter(StrMethodFormatter("{x:,g}"))
-    ax.tick_params(labelsize=8.5, colors=style.MUTED_COLOUR)
-    for text in (ax.xaxis.label, ax.yaxis.label):
-        text.set(fontsize=8.5, color=style.MUTED_COLOUR)
-    ax.grid(color=style.GRID_COLOUR, linewidth=0.5)
-    ax.set_axisbelow(True)
-    ax.spines[["top", "right"]].set_visible(False)
+    style_axes(ax, grid=True)
     if curves:
-        ax.legend(loc="upper left", bbox_to_anchor=(1.0, 1.0), frameon=False, fontsize=8.5)
-    return cast("Figure", ax.figure)
+        add_side_legend(ax)
+    return figure
 
 
 def _iter_curves(impact: IncidentImpact, comparison: Comparison | None) -> Iterator[_Curve]:

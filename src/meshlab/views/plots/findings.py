@@ -1,24 +1,27 @@
 """A timeline of the findings of an incident, above the log activity of each component."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+import numpy as np
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
 
 from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.report.from_logs.lanes import Axis
 from meshlab.incident.report.from_logs.summary import brief, seconds
-from meshlab.views.plots.lanes import TICK_INTERVALS_S
-from meshlab.views.plots.time_axis import get_or_create_axes
+from meshlab.views.plots.axes import (
+    choose_tick_interval,
+    collect_legend,
+    get_or_create_axes,
+    list_ticks,
+    shorten_label,
+)
 from meshlab.views.style import GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR, get_state_style
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
 
 MAX_FINDINGS = 20
 MAX_COMPONENTS = 10
@@ -63,6 +66,7 @@ def plot_findings(
     components = activity.get("parts", [])
     labels = [f"{number}. {brief(finding.text)}" for number, finding in shown_findings.items()]
     labels += [f"{name} logs" for name in components[:MAX_COMPONENTS]]
+    labels = [shorten_label(sanitize_text(label, single_line=True), MAX_LABEL_LENGTH) for label in labels]
     figure, axes = get_or_create_axes(ax, (11.0, 1.7 + 0.26 * max(len(labels), 2)))
     axes.set_title(
         "What do the logs show, and when?", loc="left", fontweight="bold", color=TEXT_COLOUR, pad=38
@@ -90,7 +94,7 @@ def plot_findings(
     for row, finding in enumerate(shown_findings.values()):
         _draw_finding(axes, row, finding, time_axis, range_end)
     _draw_activity(axes, len(shown_findings), bins, [time_axis(time) for time in times])
-    axes.set_yticks(range(len(labels)), [_shorten(label) for label in labels], fontsize=8.5, parse_math=False)
+    axes.set_yticks(range(len(labels)), labels, fontsize=8.5, parse_math=False)
     for label, number in zip(axes.get_yticklabels(), shown_findings, strict=False):
         label.set_fontweight("bold" if number in highlight else "normal")
     axes.set(xlim=(0, 1), ylim=(len(labels) - 0.4, -0.6))
@@ -102,7 +106,7 @@ def plot_findings(
     if len(components) > MAX_COMPONENTS:
         caption += f"; {MAX_COMPONENTS} of {len(components)} components shown"
     axes.set_xlabel(caption, fontsize=9, color=MUTED_COLOUR)
-    legend = {name: handle for handle, name in zip(*axes.get_legend_handles_labels(), strict=True)}
+    legend = collect_legend([axes])
     axes.legend(
         legend.values(),
         legend,
@@ -140,8 +144,6 @@ def _draw_finding(axes: Axes, row: int, finding: IncidentFinding, time_axis: Axi
 
 def _draw_activity(axes: Axes, first_row: int, bins: Mapping[str, Any], positions: list[float]) -> None:
     """Draw a mark per bin of log records. A bin's ``"part"`` indexes the components; ``"rank"`` is its severity."""
-    import numpy as np
-
     x = np.array(positions)
     component_indices = np.array(bins["part"])
     severities = np.array(bins["rank"])
@@ -159,11 +161,10 @@ def _draw_time_axis(axes: Axes, time_axis: Axis) -> str:
     days = {datetime.fromtimestamp(time, UTC).date() for period in time_axis.spans for time in period}
     pattern = "%H:%M:%S" if len(days) == 1 else "%H:%M:%S\n%Y-%m-%d"
     min_step = sum(end - start for start, end in time_axis.spans) * _TICK_SPACING
-    step = next((step for step in TICK_INTERVALS_S if step >= min_step), math.ceil(min_step / 86400) * 86400)
+    step = choose_tick_interval(max(min_step, 1))
     ticks: dict[float, str] = {}
     for number, (start, end) in enumerate(time_axis.spans):
-        times: list[float] = [*range(math.ceil(start / step) * step, int(end) + 1, step)]
-        for time in times or [(start + end) / 2]:
+        for time in list_ticks(start, end, step) or [(start + end) / 2]:
             if time_axis(time) - max(ticks, default=-1.0) >= _TICK_SPACING:
                 ticks[time_axis(time)] = datetime.fromtimestamp(time, UTC).strftime(pattern)
         if number:
@@ -175,8 +176,3 @@ def _draw_time_axis(axes: Axes, time_axis: Axis) -> str:
             )
     axes.set_xticks(list(ticks), list(ticks.values()), fontsize=8.5)
     return f"time (UTC) on {days.pop()}" if len(days) == 1 else "time (UTC)"
-
-
-def _shorten(text: str) -> str:
-    text = sanitize_text(text, single_line=True)
-    return text if len(text) <= MAX_LABEL_LENGTH else text[: MAX_LABEL_LENGTH - 1] + "…"

@@ -1,21 +1,23 @@
 """A plot of the frontier of a design search: failed requests and latency against the monthly bill."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from itertools import cycle
-from typing import TYPE_CHECKING, cast
+
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
+from matplotlib.ticker import FuncFormatter, LogLocator, NullFormatter
 
 from meshlab.capacity.explore.exploration import Exploration
 from meshlab.capacity.explore.scoring.scores import ScoredDesign
 from meshlab.simulate.paths.hops import format_failed_share
 from meshlab.simulate.verdict.row import Status
 from meshlab.views import style
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
+from meshlab.views.plots.axes import (
+    add_side_legend,
+    create_figure,
+    get_figure,
+)
 
 _DESIGN_COLOUR = "#4c7ba6"
 _RECOMMENDED_COLOUR = "#f0b95a"
@@ -32,37 +34,29 @@ _MAX_DECADES_WITH_MINOR_LABELS = 2
 
 def plot_frontier(search: Exploration, ax: Axes | None = None) -> Figure:
     """Plot the failed requests on `ax`, or on a new figure that has each group's p99 below them."""
-    from matplotlib.figure import Figure
-
     if not any(design.usd_per_month for design in search.designs.values()):
         return _ask_for_prices(ax)
     if ax is None and search.today.chains:
-        ax, lower = Figure(figsize=(9.0, 5.6), layout="constrained").subplots(
-            2, sharex=True, height_ratios=(5, 2)
-        )
+        ax, lower = create_figure(9.0, 5.6).subplots(2, sharex=True, height_ratios=(5, 2))
         _plot_latency(lower, search)
         lower.set_xlabel("USD per month")
     else:
-        ax = ax or Figure(figsize=(9.0, 4.4), layout="constrained").add_subplot()
+        ax = ax or create_figure(9.0, 4.4).add_subplot()
         ax.set_xlabel("USD per month")
     _plot_failed_requests(ax, search)
-    return cast("Figure", ax.figure)
+    return get_figure(ax)
 
 
 def _ask_for_prices(ax: Axes | None) -> Figure:
     """Write one line in place of a plot against the bill."""
-    from matplotlib.figure import Figure
-
-    ax = ax or Figure(figsize=(9.0, 0.4), layout="constrained").add_subplot()
+    ax = ax or create_figure(9.0, 0.4).add_subplot()
     ax.set_axis_off()
     text = "This plot needs prices: set monthly-cost on the machines."
     ax.set_title(text, loc="left", y=0, color=style.TEXT_COLOUR, fontsize=11)
-    return cast("Figure", ax.figure)
+    return get_figure(ax)
 
 
 def _plot_failed_requests(ax: Axes, search: Exploration) -> None:
-    from matplotlib.ticker import FuncFormatter, LogLocator, NullFormatter
-
     frontier = search.frontier
     best = [min(d.failed_fraction for d in frontier[: count + 1]) for count in range(len(frontier))]
     ax.step([d.usd_per_month for d in frontier], best, where="post", color=style.GRID_COLOUR, zorder=1)
@@ -70,15 +64,7 @@ def _plot_failed_requests(ax: Axes, search: Exploration) -> None:
     def mark(designs: Sequence[ScoredDesign], label: str, marker: str, fill: str, size: int = 40) -> None:
         if designs:
             points = [d.usd_per_month for d in designs], [d.failed_fraction for d in designs]
-            ax.scatter(
-                *points,
-                s=size,
-                marker=marker,
-                color=fill,
-                edgecolors=style.TEXT_COLOUR,
-                label=label,
-                zorder=3,
-            )
+            ax.scatter(*points, size, marker=marker, color=fill, ec=style.TEXT_COLOUR, label=label, zorder=3)
 
     for status, (label, fill) in _N_PLUS_ONE_STYLES.items():
         mark(
@@ -138,6 +124,5 @@ def _finish(ax: Axes, search: Exploration, y_label: str, budget_label: str) -> N
     ax.set_ylabel(y_label)
     ax.grid(color=style.GRID_COLOUR, lw=0.5)
     ax.set_axisbelow(True)
-    ax.legend(frameon=False, loc="upper left", bbox_to_anchor=(1.0, 1.0))
-    for side in ("top", "right"):
-        ax.spines[side].set_visible(False)
+    ax.spines[["top", "right"]].set_visible(False)
+    add_side_legend(ax, fontsize=10)

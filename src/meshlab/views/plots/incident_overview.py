@@ -1,12 +1,12 @@
 """The one figure of a post-mortem: the failed requests, or else what was out, with the team's response."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
-from meshlab.base.messages.sanitize import sanitize_text
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
+
 from meshlab.incident.clocks.zones import get_tzinfo
 from meshlab.incident.detect.chains.outages import FAULT_BY_STATE
 from meshlab.incident.detect.formatting import shorten_text
@@ -15,16 +15,18 @@ from meshlab.incident.report.facts import ReportFacts
 from meshlab.incident.report.response import Response
 from meshlab.model import State
 from meshlab.views import style
+from meshlab.views.plots.axes import (
+    LABEL_POINTS,
+    add_side_legend,
+    get_or_create_axes,
+    style_axes,
+    to_latin,
+)
 from meshlab.views.plots.failed_requests import plot_failed_requests
-from meshlab.views.plots.replay import label_clock_times
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
+from meshlab.views.plots.time_axis import label_clock_times
 
 SIZE_INCHES = 8.0, 2.2
 MAX_ROWS = 7
-_POINTS = 8.5
 _BAR_STYLES = {
     "unavailable": State.DOWN,
     "some requests fail": State.NO_LEADER,
@@ -45,15 +47,12 @@ class _Bar(NamedTuple):
 
 def plot_overview(facts: ReportFacts, response: Response) -> Figure | None:
     """Return the figure, in the team's zone; None if nothing dated was observed."""
-    from matplotlib.figure import Figure
-
     impact, clock = facts.assessment, facts.clock
     bars = list(_iter_observed(facts)) or list(_iter_findings(facts))
     has_requests = any(service.requests for service in impact.services)
     if not (bars or has_requests):
         return None
-    figure = Figure(figsize=SIZE_INCHES, layout="constrained", facecolor=style.BACKGROUND_COLOUR)
-    axes = figure.subplots()
+    figure, axes = get_or_create_axes(None, SIZE_INCHES)
     if has_requests:
         plot_failed_requests(impact, None, axes, get_tzinfo(clock.zone))
         zero = impact.period[0] if impact.period else 0.0
@@ -63,7 +62,7 @@ def plot_overview(facts: ReportFacts, response: Response) -> Figure | None:
         first, last = axes.get_xlim()
         axes.set_xlim(min(first, 0.0), max(last, clock.end - zero))
         label_clock_times(axes, zero, get_tzinfo(clock.zone))
-    axes.set_xlabel(clock.zone_name, fontsize=_POINTS, color=style.MUTED_COLOUR)
+    axes.set_xlabel(clock.zone_name)
     _mark_response(axes, response, zero)
     return figure
 
@@ -107,26 +106,14 @@ def _draw_bars(axes: Axes, bars: list[_Bar], zero: float) -> None:
         handles[bar.kind] = axes.barh(
             rows.index(bar.row), bar.end - bar.start, 0.55, bar.start - zero, color=colour, edgecolor=colour
         )
-    # The default font lacks many scripts.
-    labels = (
-        sanitize_text(name, single_line=True).encode("latin-1", "replace").decode("latin-1") for name in rows
-    )
-    axes.set_yticks(range(len(rows)), [shorten_text(label, 28) for label in labels], parse_math=False)
+    labels = [shorten_text(to_latin(name), 28) for name in rows]
+    axes.set_yticks(range(len(rows)), labels, parse_math=False)
     axes.set_ylim(max(len(rows), 3) - 0.5, -0.5)
     axes.use_sticky_edges = False
     axes.autoscale_view(scaley=False)
-    axes.spines[["top", "right"]].set_visible(False)
-    axes.tick_params(labelsize=_POINTS, colors=style.MUTED_COLOUR)
-    axes.legend(
-        handles.values(),
-        handles,
-        title=f"{len(names) - len(rows)} more not shown" if names != rows else None,
-        title_fontsize=_POINTS,
-        loc="upper left",
-        bbox_to_anchor=(1.0, 1.0),
-        frameon=False,
-        fontsize=_POINTS,
-    )
+    style_axes(axes)
+    omitted = f"{len(names) - len(rows)} more not shown" if names != rows else None
+    add_side_legend(axes, handles.values(), handles, title=omitted, title_fontsize=LABEL_POINTS)
 
 
 def _mark_response(axes: Axes, response: Response, zero: float) -> None:
@@ -145,6 +132,6 @@ def _mark_response(axes: Axes, response: Response, zero: float) -> None:
                 f" {label} ",
                 transform=axes.get_xaxis_transform(),
                 ha=side,
-                fontsize=_POINTS,
+                fontsize=LABEL_POINTS,
                 color=style.TEXT_COLOUR,
             )

@@ -11,6 +11,10 @@ from html import escape
 from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.base.units import humanize_duration
 from meshlab.incident.report.from_logs.lanes import Axis, Lane, Mark
+from meshlab.views.plots.axes import (
+    choose_tick_interval,
+    list_ticks,
+)
 from meshlab.views.style import STATE_STYLES
 
 HEADER_PX, LABEL_PX, ROW_PX, PADDING_PX = 34, 17, 22, 8
@@ -20,33 +24,10 @@ MIN_BAR_FRACTION = 0.075
 MAX_ROWS = 5
 CHAR_FRACTION = 0.018
 """The width of a character as a fraction of a phone's width."""
-TICK_INTERVALS_S = (
-    1,
-    2,
-    5,
-    10,
-    15,
-    30,
-    60,
-    120,
-    300,
-    600,
-    900,
-    1800,
-    3600,
-    7200,
-    21600,
-    43200,
-    86400,
-    604800,
-)
 
 
 def render_swimlanes(lanes: Sequence[Lane]) -> str:
-    """Return the chart as SVG. Each marker shows its finding's number and links to it.
-
-    A lane's `heard` is the period that its logs cover. The axis's `stretches` are its uncompressed periods.
-    """
+    """Return the chart as SVG. Each marker shows its finding's number and links to it."""
     axis = Axis(
         (time for lane in lanes for mark in lane.marks for time in (mark.start, mark.end)),
         (time for lane in lanes if lane.logged for time in lane.logged),
@@ -122,20 +103,14 @@ def _link_to_finding(mark: Mark, markup: str) -> str:
 
 def _render_axis(axis: Axis, height: int) -> Iterator[str]:
     """Yield time labels, grid lines and the compressed gaps with their durations."""
-    days = {_to_datetime(time).date() for period in axis.spans for time in period}
+    days = {datetime.fromtimestamp(time, UTC).date() for period in axis.spans for time in period}
     visible_s = sum(end - start for start, end in axis.spans)
     next_free_x = 0.0
-    step = next(
-        (step for step in TICK_INTERVALS_S if step >= 10 * CHAR_FRACTION * visible_s), TICK_INTERVALS_S[-1]
-    )
+    step = choose_tick_interval(max(10 * CHAR_FRACTION * visible_s, 1))
     for number, (start, end) in enumerate(axis.spans):
-        first_tick = -(-start // step) * step  # rounded up to a multiple of the step
-        times = [first_tick + n * step for n in range(int((end - first_tick) // step) + 1)] or [
-            (start + end) / 2
-        ]
-        for time in times:
+        for time in list_ticks(start, end, step) or [(start + end) / 2]:
             x = axis(time)
-            moment = _to_datetime(time)
+            moment = datetime.fromtimestamp(time, UTC)
             label = f"{moment:%H:%M:%S}" if step < 60 or time % 60 else f"{moment:%H:%M}"
             label = f"{moment:%m-%d} {label}" if len(days) > 1 else label
             label_width = CHAR_FRACTION * (len(label) + 2)
@@ -161,10 +136,6 @@ def _render_axis(axis: Axis, height: int) -> Iterator[str]:
                 f'<text class="time" x="{_format_percent(x + axis.GAP / 2)}" y="28" text-anchor="middle">'
                 f"{humanize_duration(gap)}</text>"
             )
-
-
-def _to_datetime(time: float) -> datetime:
-    return datetime.fromtimestamp(time, UTC)
 
 
 def _format_percent(fraction: float) -> str:

@@ -1,19 +1,21 @@
 """Plot latency percentiles and the failed share of requests through a scenario."""
 
-from __future__ import annotations
-
 import math
-from typing import TYPE_CHECKING, cast
+
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
+from matplotlib.ticker import PercentFormatter
 
 from meshlab.model import State
+from meshlab.simulate.latency.over_time import LatencyHistory
 from meshlab.views import style
-from meshlab.views.plots.time_axis import format_time_axis
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-
-    from meshlab.simulate.latency.over_time import LatencyHistory
+from meshlab.views.plots.axes import (
+    add_side_legend,
+    create_figure,
+    format_latency_axis,
+    get_figure,
+)
+from meshlab.views.plots.time_axis import format_stacked_axes
 
 _LINE_STYLES = {"p99": ("#0072b2", ":"), "p95": ("#0072b2", "--"), "p50": (style.TEXT_COLOUR, "-")}
 _FAILURE_STRIP_HEIGHT = 0.24
@@ -22,8 +24,6 @@ _FAILURE_STRIP_HEIGHT = 0.24
 
 def plot_latency_history(history: LatencyHistory, title: str, ax: Axes | None = None) -> Figure:
     """Draw the percentiles, and below them the failed share. A line stops while its percentile is a failed request."""
-    from matplotlib.ticker import FuncFormatter, LogLocator, NullFormatter, PercentFormatter
-
     figure, axes, strip = _create_axes(ax)
     periods = history.periods
     edges = [periods[0].start_s, *(period.end_s for period in periods)]
@@ -33,17 +33,10 @@ def plot_latency_history(history: LatencyHistory, title: str, ax: Axes | None = 
         finite_ms += filter(math.isfinite, values_ms)
         drawn = [value if math.isfinite(value) else math.nan for value in values_ms]
         axes.plot(edges, [*drawn, drawn[-1]], line_style, drawstyle="steps-post", color=colour, label=label)
-    axes.set_ylim(min(finite_ms, default=1.0) / 1.6, max(finite_ms, default=100.0) * 1.6)
-    axes.set_yscale("log")
-    axes.yaxis.set_major_locator(LogLocator(subs=(1.0, 2.0, 5.0)))
-    axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:,g}"))
-    axes.yaxis.set_minor_formatter(NullFormatter())
-    axes.set_ylabel("latency [ms]", fontsize=8.5, color=style.MUTED_COLOUR)
+    low_ms, high_ms = min(finite_ms, default=1.0) / 1.6, max(finite_ms, default=100.0) * 1.6
+    format_latency_axis(axes, low_ms, high_ms, (1.0, 2.0, 5.0))
     axes.set_title(title, loc="left", fontsize=10.5, color=style.TEXT_COLOUR, wrap=True)
-    axes.legend(loc="upper left", bbox_to_anchor=(1.0, 1.0), frameon=False, fontsize=8.5)
-    format_time_axis(axes, edges[0], edges[-1])
-    axes.set_xlabel("")
-    axes.tick_params(labelbottom=False)
+    add_side_legend(axes)
 
     failure_colour = style.get_state_style(State.NO_QUORUM).colour
     failing = [period.failing for period in periods]
@@ -52,23 +45,16 @@ def plot_latency_history(history: LatencyHistory, title: str, ax: Axes | None = 
     strip.stairs(failing, edges, baseline=None, color=failure_colour, linewidth=1.2)
     strip.set_ylim(0, 1.05)
     strip.yaxis.set_major_formatter(PercentFormatter(1.0))
-    strip.set_ylabel("failed", fontsize=8.5, color=style.MUTED_COLOUR)
-    format_time_axis(strip, edges[0], edges[-1])
-    for part in (axes, strip):
-        part.set_xlim(edges[0], edges[-1])
-        part.tick_params(axis="y", labelsize=8.5, colors=style.MUTED_COLOUR)
-        part.grid(color=style.GRID_COLOUR, linewidth=0.5)
-        part.spines[["top", "right"]].set_visible(False)
+    strip.set_ylabel("failed")
+    format_stacked_axes(axes, strip, edges[0], edges[-1])
     return figure
 
 
 def _create_axes(ax: Axes | None) -> tuple[Figure, Axes, Axes]:
     """Return the figure, the axes of the percentiles and the strip of failures below them."""
-    from matplotlib.figure import Figure
-
     if ax is not None:
         strip = ax.inset_axes((0.0, -0.06 - _FAILURE_STRIP_HEIGHT, 1.0, _FAILURE_STRIP_HEIGHT))
-        return cast("Figure", ax.figure), ax, strip
-    figure = Figure(figsize=(9.0, 4.6), layout="constrained", facecolor=style.BACKGROUND_COLOUR)
+        return get_figure(ax), ax, strip
+    figure = create_figure(9.0, 4.6)
     axes, strip = figure.subplots(2, height_ratios=(1.0, _FAILURE_STRIP_HEIGHT))
     return figure, axes, strip

@@ -1,14 +1,20 @@
 """Charts for the capacity plan. Each states its conclusion in the title and is legible in greyscale."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, cast
+
+from matplotlib.axes import Axes
+from matplotlib.backends.backend_agg import FigureCanvasAgg
+from matplotlib.figure import Figure
+from matplotlib.patches import Patch
+from matplotlib.text import Text
 
 from meshlab.base.messages.sanitize import join_truncated
+from meshlab.capacity.cost import CostItem
+from meshlab.capacity.explore.pool_totals import compute_pool_totals
 from meshlab.capacity.report.answers import Answers
 from meshlab.capacity.report.chapters.availability import describe_main_cause
+from meshlab.capacity.report.dates import Runout
 from meshlab.capacity.report.formatting import (
     DAYS,
     MOST_YEARS,
@@ -21,19 +27,17 @@ from meshlab.capacity.report.formatting import (
     years,
     years_between,
 )
+from meshlab.simulate.availability import ServiceAvailability
+from meshlab.simulate.latency import Latency
 from meshlab.simulate.paths.hops import format_failed_share
 from meshlab.views import style
+from meshlab.views.plots.axes import (
+    get_figure,
+    shorten_label,
+)
+from meshlab.views.plots.pool_capacity import plot_bill, plot_purchases
 from meshlab.views.shortlist import most_affected
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-    from matplotlib.text import Text
-
-    from meshlab.capacity.cost import CostItem
-    from meshlab.capacity.report.dates import Runout
-    from meshlab.simulate.availability import ServiceAvailability
-    from meshlab.simulate.latency import Latency
+from meshlab.views.topology.plot import plot_topology
 
 _ANNOTATION_GID = "beside"
 """Marks the row summaries to the right of the axes, which `_fit_margins` measures."""
@@ -58,9 +62,6 @@ _AVAILABILITY_MARKS = ((526.0, "99.9 %"), (52.6, "99.99 %"), (5.26, "99.999 %"))
 
 def get_figure_factories(answers: Answers) -> dict[str, Callable[[], Figure]]:
     """Return a drawing function for each figure that has data, by name."""
-    from meshlab.capacity.explore.pool_totals import compute_pool_totals
-    from meshlab.views.plots.pool_capacity import plot_bill, plot_purchases
-    from meshlab.views.topology.plot import plot_topology
 
     sizing, schedule, services = answers.sizing, answers.schedule, answers.services
 
@@ -96,38 +97,28 @@ def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | No
     if not ranked:
         return _plot_placeholder("Availability is unknown: the spec has no service with failure rates", ax)
     floor_minutes = 0.01  # a log scale cannot show zero
-    labels = [_truncate(service(result.service), 30) for result in ranked]
-    figure, ax = _prepare_axes(ax, len(ranked), left=max(1.3, 0.08 * max(map(len, labels))), right=2.7)
+    labels = [shorten_label(service(result.service), 30) for result in ranked]
+    ax = _prepare_axes(ax, len(ranked))
     for y, result in enumerate(ranked):
         low, high = (max(floor_minutes, bound * 525_960) for bound in result.interval)
         mid = max(floor_minutes, result.downtime_minutes_per_year)
         ax.plot([low, high], [y, y], color=_FILL_COLOUR, lw=7, solid_capstyle="butt", zorder=2)
         ax.plot([mid], [y], "D", color=style.TEXT_COLOUR, ms=5.5, zorder=3)
-        cause = _truncate(describe_main_cause(result), 26)
+        cause = shorten_label(describe_main_cause(result), 26)
         _annotate_row(ax, y, f"{minutes(result.downtime_minutes_per_year)} min, cause: {cause}")
     ax.set_xscale("log")
     ax.set_xlim(floor_minutes, max(1000.0, 2 * max(result.interval[1] for result in ranked) * 525_960))
     for value, name in _AVAILABILITY_MARKS:
-        ax.axvline(value, color=style.MUTED_COLOUR, lw=0.8, ls=(0, (4, 3)), zorder=1)
-        ax.text(
-            value, len(ranked) - 0.35, name, ha="center", va="bottom", fontsize=8, color=style.MUTED_COLOUR
-        )
+        _mark_threshold(ax, value, name, len(ranked), style.MUTED_COLOUR, 0.8)
     ax.set_xlabel("downtime in minutes per year (diamond: mean; bar: 90 % interval)")
     ax.xaxis.set_major_formatter(lambda value, _: f"{value:g}")
     worst = ranked[-1]
     title = f"{service(worst.service)} has the most downtime: {minutes(worst.downtime_minutes_per_year)} min per year"
-    return _finish_figure(figure, ax, title, labels)
-
-
-def _truncate(text: str, width: int) -> str:
-    return text if len(text) <= width else text[: width - 1] + "…"
+    return _finish_figure(ax, title, labels)
 
 
 def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
     """Plot each request's mean latency by hop, and its p99. A much slower request gets separate axes."""
-    from matplotlib.figure import Figure
-    from matplotlib.patches import Patch
-
     if not any(latency.shares for latency in requests):
         return _plot_placeholder("No request succeeds, so there is no latency to show", ax)
     caller_axes = ax
@@ -150,25 +141,7 @@ def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
     )
     for ax, group in zip(axes, groups, strict=True):
         for y, latency in enumerate(group):
-            offset = 0.0
-            for hop in latency.shares:
-                fill, hatch = HOP_STYLES.get(hop.kind, (_BAR_COLOUR, ""))
-                width = 1000 * hop.mean
-                ax.barh(
-                    y,
-                    width,
-                    left=offset,
-                    height=0.6,
-                    color=fill,
-                    hatch=hatch,
-                    edgecolor="white",
-                    lw=0.5,
-                    zorder=2,
-                )
-                offset += width
-            if math.isfinite(latency.p99.value):
-                ax.plot([1000 * latency.p99.value], [y], "D", color=style.TEXT_COLOUR, ms=5.5, zorder=3)
-            _annotate_row(ax, y, _describe_request(latency))
+            _draw_request(ax, y, latency)
         _style_axes(ax, [latency.request for latency in group])
         ax.set_xlim(0, 1.08 * 1000 * max(map(_get_extent_s, group)))
     axes[-1].set_xlabel("latency in ms (bar: mean, split by hop type; diamond: p99)")
@@ -190,27 +163,34 @@ def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
         title = f"Requests fail: {join_truncated(unserved, 4)}"
     if caller_axes:
         caller_axes.legend(handles=patches, fontsize=8.5, frameon=False)
-        return _finish_figure(
-            cast("Figure", caller_axes.figure), caller_axes, title, [latency.request for latency in ranked]
-        )
-    figure.subplots_adjust(
-        left=1.3 / WIDTH_INCHES,
-        right=1 - 3.5 / WIDTH_INCHES,
-        top=1 - 0.85 / figure.get_figheight(),
-        bottom=0.55 / figure.get_figheight(),
-        hspace=0.4,
-    )
+        return _finish_figure(caller_axes, title, [latency.request for latency in ranked])
+    height = figure.get_figheight()
+    figure.subplots_adjust(top=1 - 0.85 / height, bottom=0.55 / height, hspace=0.4)
     _fit_margins(figure, list(axes))
     _draw_title(figure, title)
     figure.legend(
         handles=patches,
         loc="upper left",
-        bbox_to_anchor=(1.22 / WIDTH_INCHES, 1 - 0.4 / figure.get_figheight()),
+        bbox_to_anchor=(1.22 / WIDTH_INCHES, 1 - 0.4 / height),
         ncols=4,
         fontsize=8.5,
         frameon=False,
     )
     return figure
+
+
+def _draw_request(ax: Axes, y: int, latency: Latency) -> None:
+    offset = 0.0
+    for hop in latency.shares:
+        fill, hatch = HOP_STYLES.get(hop.kind, (_BAR_COLOUR, ""))
+        width = 1000 * hop.mean
+        ax.barh(
+            y, width, left=offset, height=0.6, color=fill, hatch=hatch, edgecolor="white", lw=0.5, zorder=2
+        )
+        offset += width
+    if math.isfinite(latency.p99.value):
+        ax.plot([1000 * latency.p99.value], [y], "D", color=style.TEXT_COLOUR, ms=5.5, zorder=3)
+    _annotate_row(ax, y, _describe_request(latency))
 
 
 def _get_extent_s(latency: Latency) -> float:
@@ -229,42 +209,32 @@ def _describe_request(latency: Latency) -> str:
 
 def plot_runouts(runouts: Sequence[Runout], horizon_s: float, ax: Axes | None = None) -> Figure:
     """Plot the time until each resource runs out (p10, median, p90) against the planning horizon."""
-    max_years = MOST_YEARS
-    finite_runouts = [runout for runout in runouts if runout.p10 < max_years * DAYS]
+    finite_runouts = [runout for runout in runouts if runout.p10 < MOST_YEARS * DAYS]
     ranked = finite_runouts[:_MAX_RUNOUT_ROWS][::-1]
     omitted_count = len(runouts) - len(ranked)
-    figure, ax = _prepare_axes(ax, max(1, len(ranked)), left=2.0, right=2.4)
+    ax = _prepare_axes(ax, max(1, len(ranked)))
     for y, runout in enumerate(ranked):
         low = runout.p10 / DAYS
-        high = min(runout.p90 / DAYS, max_years)
+        high = min(runout.p90 / DAYS, MOST_YEARS)
         ax.plot([low, high], [y, y], color=_FILL_COLOUR, lw=9, solid_capstyle="butt", zorder=2)
-        if runout.p90 / DAYS > max_years:
-            ax.plot([max_years], [y], ">", color=_BAR_COLOUR, ms=7, zorder=2, clip_on=False)
-        if runout.p50 / DAYS <= max_years:
+        if runout.p90 / DAYS > MOST_YEARS:
+            ax.plot([MOST_YEARS], [y], ">", color=_BAR_COLOUR, ms=7, zorder=2, clip_on=False)
+        if runout.p50 / DAYS <= MOST_YEARS:
             ax.plot([runout.p50 / DAYS] * 2, [y - 0.25, y + 0.25], color=style.TEXT_COLOUR, lw=2.2, zorder=3)
         _annotate_row(ax, y, f"  {years_between(runout.p10, runout.p50, runout.p90)}")
     horizon = horizon_s / 86_400 / DAYS
-    ax.axvline(horizon, color="#b3261e", lw=1.4, ls=(0, (5, 3)), zorder=1)
-    ax.text(
-        horizon,
-        len(ranked) - 0.35,
-        f"horizon, {span(horizon_s)}",
-        color="#b3261e",
-        fontsize=8,
-        ha="center",
-        va="bottom",
-    )
-    ax.set_xlim(0, max_years)
-    duration = "longer" if len(finite_runouts) > len(ranked) else f"over {max_years:.0f} years"
+    _mark_threshold(ax, horizon, f"horizon, {span(horizon_s)}", len(ranked), "#b3261e", 1.4)
+    ax.set_xlim(0, MOST_YEARS)
+    duration = "longer" if len(finite_runouts) > len(ranked) else f"over {MOST_YEARS:.0f} years"
     omitted_note = f"; {counted(omitted_count, 'resource')} lasting {duration}" if omitted_count else ""
     ax.set_xlabel(f"years from today (line: median; bar: p10 to p90{omitted_note})")
     if ranked:
         first = ranked[-1]
         title = f"{first.resource.subject}'s {first.resource.resource} runs out first, in {years(first.p50)}"
     else:
-        title = f"No resource runs out within {max_years:.0f} years"
+        title = f"No resource runs out within {MOST_YEARS:.0f} years"
     return _finish_figure(
-        figure, ax, title, [f"{runout.resource.subject}: {runout.resource.resource}" for runout in ranked]
+        ax, title, [f"{runout.resource.subject}: {runout.resource.resource}" for runout in ranked]
     )
 
 
@@ -281,7 +251,7 @@ def plot_cost(bill: Sequence[CostItem], overall: CostItem, ax: Axes | None = Non
     if small_items:
         subtotal = sum(item.monthly.mid for item in small_items)
         rows.insert(0, (counted(len(small_items), "smaller item"), subtotal, subtotal, subtotal))
-    figure, ax = _prepare_axes(ax, max(1, len(rows)), left=2.7, right=1.6)
+    ax = _prepare_axes(ax, max(1, len(rows)))
     for y, (_, low, mid, high) in enumerate(rows):
         ax.barh(y, mid, height=0.6, color=_FILL_COLOUR, edgecolor=_BAR_COLOUR, lw=0.8, zorder=2)
         if high > low:
@@ -293,28 +263,33 @@ def plot_cost(bill: Sequence[CostItem], overall: CostItem, ax: Axes | None = Non
     total = overall.monthly
     bound = "at least " if overall.missing else ""
     title = f"Monthly cost: {bound}{money(total.mid)} USD ({money(total.low)} to {money(total.high)})"
-    return _finish_figure(figure, ax, title, [row[0] for row in rows])
+    return _finish_figure(ax, title, [row[0] for row in rows])
+
+
+def _mark_threshold(ax: Axes, x: float, label: str, rows: int, colour: str, width: float) -> None:
+    """Draw a dashed line across the rows, with a label above them."""
+    ax.axvline(x, color=colour, lw=width, ls=(0, (4, 3)), zorder=1)
+    ax.text(x, rows - 0.35, label, ha="center", va="bottom", fontsize=8, color=colour)
 
 
 def _plot_placeholder(title: str, ax: Axes | None) -> Figure:
-    figure, ax = _prepare_axes(ax, 0, left=1.0, right=1.0)
+    ax = _prepare_axes(ax, 0)
     ax.set_axis_off()
-    return _finish_figure(figure, ax, title, [])
+    return _finish_figure(ax, title, [])
 
 
-def _prepare_axes(ax: Axes | None, rows: int, *, left: float, right: float) -> tuple[Figure, Axes]:
-    """Return `ax` with its figure, or new ones for `rows` rows. The margins `left` and `right` are in inches."""
-    from matplotlib.figure import Figure
-
+def _prepare_axes(ax: Axes | None, rows: int) -> Axes:
+    """Return `ax`, or new axes for `rows` rows. `_fit_margins` sets their width."""
     if ax is not None:
-        return cast("Figure", ax.figure), ax
+        return ax
     height = 1.45 + 0.34 * rows
     figure = Figure(figsize=(WIDTH_INCHES, height), facecolor=style.BACKGROUND_COLOUR)
-    box = (left / WIDTH_INCHES, 0.6 / height, 1 - (left + right) / WIDTH_INCHES, 1 - 1.25 / height)
-    return figure, figure.add_axes(box, gid=_MANAGED_AXES_GID)
+    box = (0.0, 0.6 / height, 1.0, 1 - 1.25 / height)
+    return figure.add_axes(box, gid=_MANAGED_AXES_GID)
 
 
-def _finish_figure(figure: Figure, ax: Axes, title: str, names: Sequence[str]) -> Figure:
+def _finish_figure(ax: Axes, title: str, names: Sequence[str]) -> Figure:
+    figure = get_figure(ax)
     _style_axes(ax, names)
     if ax.get_gid() != _MANAGED_AXES_GID:
         ax.set_title(title, loc="left", weight="bold", pad=16)
@@ -326,8 +301,6 @@ def _finish_figure(figure: Figure, ax: Axes, title: str, names: Sequence[str]) -
 
 def _fit_margins(figure: Figure, axes: Sequence[Axes]) -> None:
     """Resize the axes to leave just enough space for the row labels and annotations."""
-    from matplotlib.backends.backend_agg import FigureCanvasAgg
-
     renderer = FigureCanvasAgg(figure).get_renderer()  # type: ignore[no-untyped-call]
     names = [label for ax in axes for label in ax.get_yticklabels()]
     annotations = [text for ax in axes for text in ax.texts if text.get_gid() == _ANNOTATION_GID]
@@ -347,12 +320,10 @@ def _style_axes(ax: Axes, names: Sequence[str]) -> None:
     ax.set_ylim(-0.6, len(names) - 0.4)
     ax.tick_params(axis="y", length=0)
     ax.tick_params(axis="x", colors=style.MUTED_COLOUR, labelsize=8.5)
-    ax.xaxis.label.set_color(style.MUTED_COLOUR)
-    ax.xaxis.label.set_fontsize(9)
+    ax.xaxis.label.set(color=style.MUTED_COLOUR, fontsize=9)
     ax.grid(axis="x", color=style.GRID_COLOUR, lw=0.6, zorder=0)
     ax.set_axisbelow(True)
-    for side in ("top", "right", "left"):
-        ax.spines[side].set_visible(False)
+    ax.spines[["top", "right", "left"]].set_visible(False)
     ax.spines["bottom"].set_color(style.GRID_COLOUR)
 
 

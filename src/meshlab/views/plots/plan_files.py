@@ -15,7 +15,7 @@ from meshlab.capacity.report import Answers, Report, Signature, capacity_plan, h
 from meshlab.capacity.report.chapters.move import Decision
 from meshlab.capacity.report.chapters.search import SearchText
 from meshlab.capacity.report.chapters.tables import TextTable
-from meshlab.views.state_badges import render_png, render_svg_image
+from meshlab.views.images import render_png, render_svg_image
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure as Drawing
@@ -86,22 +86,20 @@ def write_plans(
     shown = {block.name: block for block in blocks if isinstance(block, Figure) and block.name in factories}
     suffixes = {path.suffix for path in paths}
     images: dict[str, str] = {}
-    pictures: dict[str, bytes] = {}
+    pngs: dict[str, bytes] = {}
     steps = StepCounter(len(shown) + len(paths), progress)
     for name in filter(shown.__contains__, factories):
         steps.begin(f"drawing the {name} figure")
         figure = factories[name]()
         if ".md" in suffixes:
-            pictures[name] = render_png(figure, _DPI)
+            pngs[name] = render_png(figure, _DPI)
         if ".html" in suffixes:
             images[name] = _render_image(figure, to_plain_text(shown[name].caption))
     written_plans = []
     for path in paths:
         steps.begin(path.name)
         files = (
-            {path: html(report, images)}
-            if path.suffix == ".html"
-            else _render_markdown(path, report, pictures)
+            {path: html(report, images)} if path.suffix == ".html" else _render_markdown(path, report, pngs)
         )
         write_document(files, overwrite=overwrite)
         written_plans.append(WrittenPlan(tuple(files), report))
@@ -117,7 +115,7 @@ def _render_image(figure: Drawing, caption: str) -> str:
         return render_svg_image(figure, caption)
 
 
-def _render_markdown(path: Path, report: Report, pictures: Mapping[str, bytes]) -> dict[Path, str | bytes]:
-    names = {name: f"{path.stem}-{name}.png" for name in pictures}
-    figures = {path.with_name(names[name]): picture for name, picture in pictures.items()}
+def _render_markdown(path: Path, report: Report, pngs: Mapping[str, bytes]) -> dict[Path, str | bytes]:
+    names = {name: f"{path.stem}-{name}.png" for name in pngs}
+    figures = {path.with_name(names[name]): png for name, png in pngs.items()}
     return {path: markdown(report, names), **figures}

@@ -1,19 +1,24 @@
 """Plot the use of a node pool, node, disk, volume, link or quota against its limit, and the bill over time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import date, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
+
+import numpy as np
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
 
 from meshlab.base.units import is_decimal_size
 from meshlab.capacity.chains import find_first_limits
+from meshlab.capacity.explore.pool_totals import PoolTotals
+from meshlab.capacity.explore.sizing import Sizing
 from meshlab.capacity.forecast.demand import RESOURCES
 from meshlab.capacity.forecast.exhaustion import list_exhaustions
 from meshlab.capacity.forecast.headroom import Exhaustion
 from meshlab.capacity.forecast.overloads import REQUEST_LOAD, Overload
+from meshlab.capacity.purchasing.schedule import Schedule
 from meshlab.capacity.usage.sample import SAMPLE_USAGE_NOTE
 from meshlab.model.chains.load import build_chain_load
 from meshlab.model.imported_chains import list_chains
@@ -21,14 +26,12 @@ from meshlab.model.resolved_design import ResolvedDesign, resolve
 from meshlab.simulate.verdict.rates import find_max_rate
 from meshlab.simulate.verdict.table import get_loss_table
 from meshlab.views import style
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-
-    from meshlab.capacity.explore.pool_totals import PoolTotals
-    from meshlab.capacity.explore.sizing import Sizing
-    from meshlab.capacity.purchasing.schedule import Schedule
+from meshlab.views.plots.axes import (
+    add_side_legend,
+    create_figure,
+    format_date_axis,
+    get_figure,
+)
 
 _REQUESTS_COLOUR = "#0072b2"
 _LIMIT_COLOUR = "#b3261e"
@@ -47,8 +50,6 @@ def plot_purchases(
     has_bill: bool = True,
 ) -> Figure:
     """Draw a panel for each limit, earliest first, and one for the bill; on `ax`, only the first limit."""
-    from matplotlib.figure import Figure
-
     if not has_bill:
         schedule = replace(schedule, usd_today=0.0)  # A bill without prices gets no panel.
     draw_pool = partial(
@@ -72,10 +73,10 @@ def plot_purchases(
     drawings = [draw for _, draw in sorted(limits, key=lambda limit: limit[0] or date.max)][:_MAX_LIMITS]
     if ax is not None:
         drawings[0](ax)
-        return cast("Figure", ax.figure)
+        return get_figure(ax)
     count = len(drawings) + bool(schedule.usd_today)
     rows = (count + 1) // 2
-    figure = Figure(figsize=(10, 2.4 * rows), layout="constrained")
+    figure = create_figure(10, 2.4 * rows)
     panels = [figure.add_subplot(rows, min(count, 2), number + 1) for number in range(count)]
     for draw, panel in zip(drawings, panels, strict=False):
         draw(panel)
@@ -135,7 +136,7 @@ def _draw_overload(item: Overload, sizing: Sizing, schedule: Schedule, ax: Axes)
     low, mid, high = (load.on(row.survivors if row else ()) for load in (low, mid, high))
     scale = mid.replica_limit or 1.0
     offsets = range((schedule.end - schedule.day).days + 1)
-    days: Any = [schedule.day + timedelta(offset) for offset in offsets]
+    days = np.datetime64(schedule.day) + np.array(offsets)
     curves = [[scale * (load.count_busy_replicas(n) or 0.0) for n in offsets] for load in (low, mid, high)]
     ax.fill_between(days, curves[0], curves[2], color=_REQUESTS_COLOUR, alpha=0.18, lw=0)
     ax.plot(days, curves[1], color=_REQUESTS_COLOUR, lw=1.8, label="peak")
@@ -202,19 +203,15 @@ def plot_pool_capacity(
 
     On a new figure, the bill of the `schedule` is drawn below them.
     """
-    from matplotlib.figure import Figure
-
     if ax is None and totals and schedule and schedule.usd_today:
-        ax, cost_ax = Figure(figsize=(10, 5), layout="constrained").subplots(
-            2, sharex=True, height_ratios=(2, 1)
-        )
+        ax, cost_ax = create_figure(10, 5).subplots(2, sharex=True, height_ratios=(2, 1))
         _draw_bill(cost_ax, schedule)
     if ax is None:
-        ax = Figure(figsize=(10, 3.4), layout="constrained").add_subplot()
+        ax = create_figure(10, 3.4).add_subplot()
     if totals is None:
         ax.set_axis_off()
         ax.set_title("No forecast: it needs the sizes of the nodes and the requests of the pods", fontsize=10)
-        return cast("Figure", ax.figure)
+        return get_figure(ax)
     noun, unit, scale = ("CPU", "cores", 1) if totals.resource == "cores" else ("Memory", "GiB", 2**30)
     _draw_demand(ax, totals, scale, "sample usage (synthetic)" if is_sample else "measured use")
     ax.axhline(totals.capacity / scale, color=_LIMIT_COLOUR, lw=1.6, label="allocatable")
@@ -230,20 +227,16 @@ def plot_pool_capacity(
     ax.set_title(f"{noun} of {subject}"[:110], loc="left", fontsize=11, parse_math=False)
     ax.set_xlabel(_CAPTION, loc="left", fontsize=8, color=style.MUTED_COLOUR)
     _finish_axes(ax, unit)
-    return cast("Figure", ax.figure)
+    return get_figure(ax)
 
 
 def _finish_axes(ax: Axes, unit: str) -> None:
-    from matplotlib import dates
-
     ax.set_ylabel(unit)
     ax.set_ylim(0, 1.05 * ax.get_ylim()[1])
     ax.margins(x=0)
-    locator = dates.AutoDateLocator(minticks=3, maxticks=10)  # type: ignore[no-untyped-call]
-    ax.xaxis.set_major_locator(locator)
-    ax.xaxis.set_major_formatter(dates.ConciseDateFormatter(locator))  # type: ignore[no-untyped-call]
+    format_date_axis(ax, max_ticks=10)
     ax.spines[["top", "right"]].set_visible(False)
-    ax.legend(fontsize=9, frameon=False, loc="upper left", bbox_to_anchor=(1, 1))
+    add_side_legend(ax, fontsize=9)
 
 
 def _draw_steps(ax: Axes, schedule: Schedule, values: list[float], label: str) -> None:
@@ -254,9 +247,7 @@ def _draw_steps(ax: Axes, schedule: Schedule, values: list[float], label: str) -
 
 def plot_bill(schedule: Schedule) -> Figure:
     """Draw the monthly bill alone."""
-    from matplotlib.figure import Figure
-
-    figure = Figure(figsize=(9, 1.7), layout="constrained")
+    figure = create_figure(9, 1.7)
     ax = figure.add_subplot()
     _draw_bill(ax, schedule)
     ax.set_title("Monthly bill", loc="left", fontsize=11)
@@ -287,8 +278,6 @@ def _draw_bill(ax: Axes, schedule: Schedule) -> None:
 
 
 def _draw_demand(ax: Axes, totals: PoolTotals, scale: float, usage_label: str) -> None:
-    import numpy as np
-
     future, past = (
         np.datetime64(totals.day, "s") + (days * 86_400).astype("timedelta64[s]")
         for days in (totals.days, totals.history_days)

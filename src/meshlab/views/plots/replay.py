@@ -1,51 +1,29 @@
-"""The observed states of an incident beside the simulated ones: as lanes over time, and on the cluster's diagram."""
-
-from __future__ import annotations
+"""The observed states of an incident beside the simulated ones: as rows over time, and on the cluster's diagram."""
 
 import math
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta, tzinfo
+from datetime import UTC, datetime, tzinfo
 from functools import reduce
 from itertools import pairwise
-from typing import TYPE_CHECKING
+
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
 
 from meshlab.incident.report.comparison import Comparison, name_pods
 from meshlab.model import State, Timeline, Topology
-from meshlab.views.plots.timeline import WIDTH_INCHES, plot_timeline, select_default_lanes
+from meshlab.views.plots.time_axis import label_clock_times
+from meshlab.views.plots.timeline import WIDTH_INCHES, plot_timeline, select_components
 from meshlab.views.topology.plot import plot_topology
 
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-
-_CLOCK_STEPS_S = (
-    1,
-    5,
-    10,
-    30,
-    60,
-    120,
-    300,
-    600,
-    900,
-    1800,
-    3600,
-    7200,
-    14_400,
-    21_600,
-    43_200,
-    86_400,
-    345_600,
-)
 _AUTOMATIC = frozenset({"election", "restart", "eviction", "unseal", "leader-transfer", "membership"})
 """The kinds of events that the cluster causes by itself."""
-_MAX_LANES = 12
+_MAX_ROWS = 12
 """Beyond this number, the components that were not observed are left out."""
 _MIN_CLOCK_SPAN_S = 600.0
 """A shorter period is labelled in seconds from its start."""
 
 
-def plot_replay_lanes(
+def plot_replay_states(
     topology: Topology,
     observed: Timeline,
     predicted: Timeline | None,
@@ -59,14 +37,14 @@ def plot_replay_lanes(
     timelines = [replace(observed, events=events)]
     if predicted is not None:
         timelines.insert(0, predicted.clipped(observed.horizon))
-    all_names = select_default_lanes(timelines, topology)
+    all_names = select_components(timelines, topology)
     unhealthy = {
         one.component for timeline in timelines for one in timeline.intervals if one.state is not State.UP
     }
     shown = [name for name in all_names if name in unhealthy] or all_names
     title = f"{' and '.join(timeline.origin for timeline in timelines).capitalize()} states"
     compared = [name for name in shown if name in topology.service_names or observed.get_intervals(name)]
-    if len(shown) > _MAX_LANES and 0 < len(compared) < len(shown):
+    if len(shown) > _MAX_ROWS and 0 < len(compared) < len(shown):
         title += f"; {len(all_names) - len(compared)} healthy or unobserved not shown"
         shown = compared
     elif len(shown) < len(all_names):
@@ -79,22 +57,6 @@ def plot_replay_lanes(
     if observed.epoch is not None and end - start >= _MIN_CLOCK_SPAN_S:
         label_clock_times(axes, observed.epoch, zone)
     return figure
-
-
-def label_clock_times(axes: Axes, epoch: float, zone: tzinfo = UTC) -> None:
-    """Label an axis of seconds since `epoch` with clock times."""
-    start, end = axes.get_xlim()
-    step = next((step for step in _CLOCK_STEPS_S if (end - start) / step <= 9), _CLOCK_STEPS_S[-1])
-    first = datetime.fromtimestamp(epoch + start, zone)
-    offset_s = round((first.utcoffset() or timedelta()).total_seconds())
-    first_tick = math.ceil((epoch + start + offset_s) / step) * step - offset_s
-    times = range(first_tick, math.floor(epoch + end) + 1, step)
-    pattern = "%H:%M" if end - start < 86_400 else "%d %b\n%H:%M"
-    if step < 60:
-        pattern = "%H:%M:%S"
-    labels = [f"{datetime.fromtimestamp(time, zone):{pattern}}" for time in times]
-    axes.set_xticks([time - epoch for time in times], labels)
-    axes.set_xlabel(f"time ({zone}), from {first:%Y-%m-%d}")
 
 
 def _get_states(timeline: Timeline, time: float) -> dict[str, State]:
@@ -126,8 +88,6 @@ def _find_worst_time(*timelines: Timeline) -> float:
 
 def plot_replay_diagrams(topology: Topology, comparison: Comparison, time: float | None = None) -> Figure:
     """Draw the cluster as observed and as simulated. Components whose state was not observed are drawn plain."""
-    from matplotlib.figure import Figure
-
     observed, predicted = comparison.observed, comparison.predicted
     time = _find_worst_time(observed, predicted) if time is None else time
     # A replica is labelled with its load. That needs the measured traffic, because the spec's peak is not the day's.

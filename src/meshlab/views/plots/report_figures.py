@@ -11,14 +11,15 @@ from meshlab.incident.report.lines import lines
 from meshlab.incident.report.main_pages import OVERVIEW
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.store.store import ENTRIES_FILE
+from meshlab.views.images import render_png
 from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewer
 from meshlab.views.plots.failed_requests import has_failed_requests, plot_failed_requests
 from meshlab.views.plots.incident_overview import plot_overview
 from meshlab.views.plots.lag import plot_lags
 from meshlab.views.plots.lanes import render_swimlanes
-from meshlab.views.plots.replay import plot_replay_diagrams, plot_replay_lanes
+from meshlab.views.plots.replay import plot_replay_diagrams, plot_replay_states
 from meshlab.views.plots.shifts import plot_shifts
-from meshlab.views.state_badges import render_png
+from meshlab.views.topology.plot import plot_topology
 
 PRINT_WIDTH_INCHES = 8.5
 """Text in wider figures is too small to read in print."""
@@ -32,12 +33,12 @@ _PREVIEW_STYLE = (
 
 def render_report_figures(report: Report) -> dict[str, bytes]:
     """Return the report's figures as PNGs, by name."""
-    pictures = render_overview(report) | _render_cluster(report)
+    images = render_overview(report) | _render_cluster(report)
     if report.facts.shifts:
-        pictures["series"] = render_png(plot_shifts(report.facts.shifts), dpi=110)
+        images["series"] = render_png(plot_shifts(report.facts.shifts), dpi=110)
     if report.facts.replicas:
-        pictures["lag"] = render_png(plot_lags(report.facts.replicas), dpi=110)
-    return pictures
+        images["lag"] = render_png(plot_lags(report.facts.replicas), dpi=110)
+    return images
 
 
 def render_overview(report: Report) -> dict[str, bytes]:
@@ -51,7 +52,7 @@ def _render_cluster(report: Report) -> dict[str, bytes]:
     if comparison := report.facts.comparison:
         states = comparison.observed, comparison.predicted
         figures = {
-            "replay": plot_replay_lanes(report.topology, *states, inches=PRINT_WIDTH_INCHES),
+            "replay": plot_replay_states(report.topology, *states, inches=PRINT_WIDTH_INCHES),
             "diagrams": plot_replay_diagrams(report.topology, comparison),
         }
         if has_failed_requests(comparison.impact, comparison):
@@ -59,47 +60,45 @@ def _render_cluster(report: Report) -> dict[str, bytes]:
         return {name: render_png(figure) for name, figure in figures.items()}
     if not has_topology(report.facts.incident):
         return {}
-    from meshlab.views.topology.plot import plot_topology
-
     return {"topology": render_png(plot_topology(report.topology, timeline_state=report.facts.worst_states))}
 
 
-def render_report_page(report: Page, pictures: Mapping[str, bytes]) -> str:
+def render_report_page(report: Page, images: Mapping[str, bytes]) -> str:
     """Return the report as HTML, including the log viewer if the log store exists."""
     folder = report.evidence.parent if report.evidence else None
     log_data = lines(folder) if folder and (folder / ENTRIES_FILE).exists() else {}
-    figures: dict[str, bytes | str] = {**pictures, "lines": render_log_viewer(log_data) if log_data else ""}
+    figures: dict[str, bytes | str] = {**images, "lines": render_log_viewer(log_data) if log_data else ""}
     if isinstance(report, Report) and report.facts.lanes:
         figures["lanes"] = render_swimlanes(report.facts.lanes)
     return html(report, figures, load_viewer_script() if log_data else "")
 
 
 def render_markdown_files(
-    report: Report, file: Path, pictures: Mapping[str, bytes], *, links: bool = True
+    report: Report, file: Path, images: Mapping[str, bytes], *, links: bool = True
 ) -> dict[Path, str | bytes]:
     """Return the two pages for a Markdown `file`, and their figure and appendix for files beside it."""
     appendix_file, figure_file = _name_companion(file, "appendix.md"), _name_companion(file, "figure.png")
-    picture = pictures.get(OVERVIEW)
-    figures = {OVERVIEW: f"./{figure_file.name}"} if picture else {}
+    image = images.get(OVERVIEW)
+    figures = {OVERVIEW: f"./{figure_file.name}"} if image else {}
     pages, appendix = markdown(report, figures, file, appendix_file.name, links=links)
-    return {file: pages, appendix_file: appendix, **({figure_file: picture} if picture else {})}
+    return {file: pages, appendix_file: appendix, **({figure_file: image} if image else {})}
 
 
 def render_report_files(report: Report, file: Path, *, links: bool = True) -> dict[Path, str | bytes]:
     """Return the files of a report in HTML, and of a copy in Markdown."""
-    pictures = render_report_figures(report)
+    images = render_report_figures(report)
     return {
-        file: render_report_page(report, pictures),
-        **render_markdown_files(report, file.with_suffix(".md"), pictures, links=links),
+        file: render_report_page(report, images),
+        **render_markdown_files(report, file.with_suffix(".md"), images, links=links),
     }
 
 
-def render_preview(report: Report, pictures: Mapping[str, bytes]) -> str:
+def render_preview(report: Report, images: Mapping[str, bytes]) -> str:
     """Return the two pages as an HTML fragment for a notebook, which styles it."""
     page = Page(
         report.title, report.subtitle, report.sections[: report.main_count], main_count=report.main_count
     )
-    text = html(page, pictures)
+    text = html(page, images)
     content = text[text.index("<h1>") : text.rindex("</main>")]
     return f'<div class="meshlab-post-mortem tex2jax_ignore mathjax_ignore">{_PREVIEW_STYLE}{content}</div>'
 

@@ -1,23 +1,23 @@
 """Plot the offered, served and failed requests of chains over time, and their latency."""
 
-from __future__ import annotations
-
 import math
-from typing import TYPE_CHECKING, cast
+from collections.abc import Sequence
 
-from meshlab.model import State
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
+
+from meshlab.model import State, Timeline
+from meshlab.model.chains.load import ChainLoad
+from meshlab.simulate.requests.course import RequestCourse, RequestRow
 from meshlab.views import style
-from meshlab.views.plots.time_axis import format_time_axis
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-
-    from meshlab.model import Timeline
-    from meshlab.model.chains.load import ChainLoad
-    from meshlab.simulate.requests.course import RequestCourse, RequestRow
+from meshlab.views.plots.axes import (
+    add_side_legend,
+    collect_legend,
+    create_figure,
+    format_latency_axis,
+    get_figure,
+)
+from meshlab.views.plots.time_axis import format_stacked_axes
 
 _MAX_CHAINS = 3
 """More columns than this are too narrow to read."""
@@ -37,14 +37,12 @@ def plot_request_load(
 
     The caller's `ax` takes the first chain, with its latency below it.
     """
-    from matplotlib.figure import Figure
-
     rows = [list(course.iter_rows(timeline)) for course in courses[:_MAX_CHAINS]]
     if ax is not None:
-        figure = cast("Figure", ax.figure)
+        figure = get_figure(ax)
         columns = [(ax, ax.inset_axes((0.0, -0.08 - _LATENCY_HEIGHT, 1.0, _LATENCY_HEIGHT)))]
     else:
-        figure = Figure(figsize=(9.0, 4.2), layout="constrained", facecolor=style.BACKGROUND_COLOUR)
+        figure = create_figure(9.0, 4.2)
         columns = list(figure.subplots(2, len(rows), squeeze=False, height_ratios=(1.0, _LATENCY_HEIGHT)).T)
         figure.suptitle(title, x=0.01, ha="left", fontsize=10.5, color=style.TEXT_COLOUR, wrap=True)
     span = _find_span([row for series in rows for row in series])
@@ -52,27 +50,10 @@ def plot_request_load(
         rates.set_title(course.chain.name, loc="left", fontsize=9.5, color=style.TEXT_COLOUR)
         _draw_rates(rates, series, course.chain.load)
         _draw_latency(latency, series)
-        for axes in (rates, latency):
-            format_time_axis(axes, *span, max_intervals=_TIME_INTERVALS // len(columns))
-            axes.set_xlim(*span)
-            axes.tick_params(axis="y", labelsize=8.5, colors=style.MUTED_COLOUR)
-            axes.grid(color=style.GRID_COLOUR, linewidth=0.5)
-            axes.spines[["top", "right"]].set_visible(False)
-        rates.set_xlabel("")
-        rates.tick_params(labelbottom=False)
+        format_stacked_axes(rates, latency, *span, max_intervals=_TIME_INTERVALS // len(columns))
     for row_of_axes in zip(*columns, strict=True):
-        handles = {
-            label: handle
-            for axes in row_of_axes
-            for handle, label in zip(*axes.get_legend_handles_labels(), strict=True)
-        }
-        row_of_axes[-1].legend(
-            handles=list(handles.values()),
-            loc="upper left",
-            bbox_to_anchor=(1.0, 1.0),
-            frameon=False,
-            fontsize=8.5,
-        )
+        legend = collect_legend(row_of_axes)
+        add_side_legend(row_of_axes[-1], legend.values(), legend)
     return figure
 
 
@@ -103,14 +84,7 @@ def _draw_rates(axes: Axes, rows: Sequence[RequestRow], load: ChainLoad) -> None
     served = [rate - lost for rate, lost in zip(offered, failed, strict=True)]
     failure_colour = style.get_state_style(State.NO_QUORUM).colour
     axes.step(
-        times,
-        offered,
-        "--",
-        where="post",
-        color=style.MUTED_COLOUR,
-        linewidth=2.5,
-        alpha=0.5,
-        label="offered",
+        times, offered, "--", where="post", color=style.MUTED_COLOUR, lw=2.5, alpha=0.5, label="offered"
     )
     axes.step(times, served, where="post", color=_SERVED_COLOUR, label="served")
     limit = (load.replica_limit or math.inf) * load.replicas
@@ -126,15 +100,11 @@ def _draw_rates(axes: Axes, rows: Sequence[RequestRow], load: ChainLoad) -> None
     # The outline keeps a failure of a second visible on an axis of hours.
     axes.step(times, failed, where="post", color=failure_colour, linewidth=1.0)
     axes.set_ylim(0, 1.08 * max(offered))
-    axes.set_ylabel(
-        "requests per second" if is_known else "requests [%]", fontsize=8.5, color=style.MUTED_COLOUR
-    )
+    axes.set_ylabel("requests per second" if is_known else "requests [%]")
 
 
 def _draw_latency(axes: Axes, rows: Sequence[RequestRow]) -> None:
     """A line stops while its percentile is a failed request, and that time is hatched for p99."""
-    from matplotlib.ticker import FuncFormatter, LogLocator, NullFormatter
-
     times = [row.time_s for row in rows]
     finite_ms: list[float] = []
     for label, colour, line_style in (("p99", _SERVED_COLOUR, ":"), ("p50", style.TEXT_COLOUR, "-")):
@@ -147,18 +117,6 @@ def _draw_latency(axes: Axes, rows: Sequence[RequestRow]) -> None:
     low, high = min(finite_ms, default=1.0) / 2, max(finite_ms, default=100.0) * 2
     tops = [high if math.isinf(row.p99_ms) else low for row in rows]
     axes.fill_between(
-        times,
-        low,
-        tops,
-        step="post",
-        facecolor="none",
-        edgecolor=style.GRID_COLOUR,
-        hatch="///",
-        label="p99 fails",
+        times, low, tops, step="post", fc="none", ec=style.GRID_COLOUR, hatch="///", label="p99 fails"
     )
-    axes.set_ylim(low, high)
-    axes.set_yscale("log")
-    axes.yaxis.set_major_locator(LogLocator(subs=(1.0, 3.0) if high < 300 * low else (1.0,)))
-    axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:,g}"))
-    axes.yaxis.set_minor_formatter(NullFormatter())
-    axes.set_ylabel("latency [ms]", fontsize=8.5, color=style.MUTED_COLOUR)
+    format_latency_axis(axes, low, high, (1.0, 3.0) if high < 300 * low else (1.0,))

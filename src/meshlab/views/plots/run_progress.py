@@ -1,16 +1,13 @@
 """A chart of when the steps of a run were executed."""
 
-from __future__ import annotations
+import pandas as pd
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
 
-from typing import TYPE_CHECKING
-
-from meshlab.views.plots.time_axis import get_or_create_axes
+from meshlab.views.plots.axes import (
+    get_or_create_axes,
+)
 from meshlab.views.style import MUTED_COLOUR, TEXT_COLOUR
-
-if TYPE_CHECKING:
-    import pandas as pd
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
 
 
 def plot_run(steps: pd.DataFrame, title: str, ax: Axes | None = None) -> Figure:

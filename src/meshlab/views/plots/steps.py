@@ -1,21 +1,19 @@
 """A plot of a plan's dependency graph and critical path."""
 
-from __future__ import annotations
-
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
+
+from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import format_estimate, format_step_duration
 from meshlab.provision.run.stops import is_irreversible
 from meshlab.provision.run.timelines import schedule
-from meshlab.views.plots.time_axis import get_or_create_axes
+from meshlab.views.plots.axes import (
+    get_or_create_axes,
+)
 from meshlab.views.style import GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-
-    from meshlab.provision.plan.plan import Plan
 
 ROW_INCHES = 0.15
 STEP_INCHES, LABEL_INCHES = 0.07, 4.2
@@ -53,13 +51,8 @@ def plot_steps(plan: Plan, ax: Axes | None = None) -> Figure:
         step = plan[name]
         colour = TEXT_COLOUR if name in critical_steps else MUTED_COLOUR
         irreversible = is_irreversible(plan, step)
-        axes.plot(
-            position,
-            position,
-            "^" if irreversible else "o",
-            color=colour,
-            markersize=6 if irreversible else 4,
-        )
+        marker, size = ("^", 6) if irreversible else ("o", 4)
+        axes.plot(position, position, marker, color=colour, markersize=size)
         label = f"{step.title} · {format_step_duration(step)}"
         weight = "bold" if name in critical_steps else "normal"
         axes.text(

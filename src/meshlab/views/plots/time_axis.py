@@ -1,18 +1,19 @@
-"""Figure setup, time axis formatting and automatic zoom for timeline plots."""
+"""The labels of a time axis, and the automatic zoom of timeline plots."""
 
-from __future__ import annotations
-
-import math
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from datetime import UTC, datetime, timedelta, tzinfo
+
+from matplotlib.axes import Axes
+from matplotlib.ticker import FuncFormatter, MultipleLocator
 
 from meshlab.base.units import humanize_duration
 from meshlab.model import State, Timeline
-from meshlab.views.style import BACKGROUND_COLOUR, MUTED_COLOUR
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
+from meshlab.views.plots.axes import (
+    choose_tick_interval,
+    list_ticks,
+    style_axes,
+)
+from meshlab.views.style import MUTED_COLOUR
 
 ZOOM_MARGIN = 0.12
 """Padding before the first change and after the last, as a fraction of the time between them."""
@@ -20,35 +21,12 @@ MAX_ZOOM_FRACTION = 0.6
 """Do not zoom if the result would cover more than this fraction of the timeline."""
 INSTANT_FRACTION, INSTANT_MARGIN = 0.002, 0.05
 """Changes within `INSTANT_FRACTION` of the timeline count as one instant and are padded by `INSTANT_MARGIN` of it."""
-_TICK_INTERVALS_S = (
-    0.1,
-    0.2,
-    0.5,
-    1,
-    2,
-    5,
-    10,
-    15,
-    30,
-    60,
-    120,
-    300,
-    600,
-    900,
-    1800,
-    3600,
-    7200,
-    14400,
-    21600,
-    43200,
-    86400,
-)
 
 
-def find_active_span(timelines: Sequence[Timeline], lanes: Sequence[str]) -> tuple[float, float]:
-    """Return the time range with all changes of the components in `lanes`; the full range if zooming gains little."""
+def find_active_span(timelines: Sequence[Timeline], components: Sequence[str]) -> tuple[float, float]:
+    """Return the time range with all changes of the components; the full range if zooming gains little."""
     end = max((t.horizon for t in timelines), default=0.0) or 1.0
-    shown_components = set(lanes)
+    shown_components = set(components)
     changes = [event.time for t in timelines for event in t.events if event.kind == "fault"]
     for timeline in timelines:
         for interval in timeline.intervals:
@@ -65,30 +43,12 @@ def find_active_span(timelines: Sequence[Timeline], lanes: Sequence[str]) -> tup
     return span if span[1] - span[0] <= MAX_ZOOM_FRACTION * end else (0.0, end)
 
 
-def get_or_create_axes(ax: Axes | None, inches: tuple[float, float]) -> tuple[Figure, Axes]:
-    """Return `ax` with its figure, or create both if `ax` is None."""
-    if ax is not None:
-        figure: Any = ax.figure
-        return figure, ax
-    from matplotlib.figure import Figure
-
-    figure = Figure(figsize=inches, layout="constrained", facecolor=BACKGROUND_COLOUR)
-    return figure, figure.subplots()
-
-
 def format_time_axis(
-    axes: Axes, start: float, end: float, label: str = "", *, total_s: float = 0.0, max_intervals: int = 12
+    axes: Axes, start: float, end: float, *, total_s: float = 0.0, max_intervals: int = 12
 ) -> None:
     """Place ticks at round times in a suitable unit. If zoomed in, pass the full length as `total_s` for the label."""
-    from matplotlib.ticker import FuncFormatter, MultipleLocator
-
     span_s = max(end - start, 1e-9)
-    # The smallest round step that gives at most `max_intervals`.
-    step = next(
-        (candidate for candidate in _TICK_INTERVALS_S if span_s / candidate <= max_intervals),
-        math.ceil(span_s / max_intervals / 86400) * 86400,
-    )
-    axes.xaxis.set_major_locator(MultipleLocator(step))
+    axes.xaxis.set_major_locator(MultipleLocator(choose_tick_interval(span_s / max_intervals)))
     axes.xaxis.set_major_formatter(FuncFormatter(lambda t, _: _format_tick(t, span_s)))
     if span_s < 120:
         unit = "seconds"
@@ -104,10 +64,33 @@ def format_time_axis(
         if total_s
         else ""
     )
-    axes.set_xlabel(
-        f"{label or 'time since the start'} [{unit}]{zoom_note}", fontsize=8.5, color=MUTED_COLOUR
-    )
+    axes.set_xlabel(f"time since the start [{unit}]{zoom_note}", fontsize=8.5, color=MUTED_COLOUR)
     axes.tick_params(axis="x", labelsize=8.5, colors=MUTED_COLOUR)
+
+
+def format_stacked_axes(upper: Axes, lower: Axes, start: float, end: float, max_intervals: int = 12) -> None:
+    """Give two axes the same range of time, which only the lower one labels."""
+    for axes in (upper, lower):
+        format_time_axis(axes, start, end, max_intervals=max_intervals)
+        axes.set_xlim(start, end)
+        style_axes(axes, grid=True)
+    upper.set_xlabel("")
+    upper.tick_params(labelbottom=False)
+
+
+def label_clock_times(axes: Axes, epoch: float, zone: tzinfo = UTC) -> None:
+    """Label an axis of seconds since `epoch` with clock times."""
+    start, end = axes.get_xlim()
+    step = choose_tick_interval(max((end - start) / 9, 1))
+    first = datetime.fromtimestamp(epoch + start, zone)
+    offset_s = round((first.utcoffset() or timedelta()).total_seconds())
+    times = [time - offset_s for time in list_ticks(epoch + start + offset_s, epoch + end + offset_s, step)]
+    pattern = "%H:%M" if end - start < 86_400 else "%d %b\n%H:%M"
+    if step < 60:
+        pattern = "%H:%M:%S"
+    labels = [f"{datetime.fromtimestamp(time, zone):{pattern}}" for time in times]
+    axes.set_xticks([time - epoch for time in times], labels)
+    axes.set_xlabel(f"time ({zone}), from {first:%Y-%m-%d}")
 
 
 def _format_tick(time: float, span_s: float) -> str:

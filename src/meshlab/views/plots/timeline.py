@@ -1,23 +1,26 @@
-"""Plot component states over time as swimlanes.
+"""Plot component states over time as a state timeline.
 
-Each component has a horizontal band, its lane. A lane has one row per timeline, such as predicted and observed.
+Each component has a horizontal band, with one row per timeline, such as predicted and observed.
 """
 
-from __future__ import annotations
+from collections.abc import Iterable, Sequence
+from typing import Any
 
-from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
+from matplotlib.lines import Line2D
+from matplotlib.patches import Patch, Rectangle
 
 from meshlab.base.units import humanize_duration
 from meshlab.model import SERVICES, Interval, State, Timeline, Topology
-from meshlab.model.timeline import NOT_CREATED_YET
-from meshlab.views.plots.time_axis import find_active_span, format_time_axis, get_or_create_axes
+from meshlab.model.timeline import NOT_CREATED_YET, Event
+from meshlab.views.plots.axes import (
+    get_or_create_axes,
+    shorten_label,
+)
+from meshlab.views.plots.time_axis import find_active_span, format_time_axis
 from meshlab.views.shortlist import most_affected
 from meshlab.views.style import GRID_COLOUR, MUTED_COLOUR, STATE_STYLES, TEXT_COLOUR, get_state_style
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
 
 STATE_LETTERS: dict[State, str] = {
     State.UP: "",
@@ -35,9 +38,10 @@ STATE_LETTERS: dict[State, str] = {
 
 ROW_HEIGHT = 0.36
 """Height of a timeline's row, in y-axis units."""
-LANE_GAP = 0.34
+BAND_GAP = 0.34
 WIDTH_INCHES, LABEL_INCHES = 11.0, 2.0
-"""The default figure width, and the part reserved for lane labels."""
+"""The default figure width, and the part reserved for component names."""
+_FAULT_LINE: dict[str, Any] = {"color": "#b00020", "lw": 1.1, "ls": (0, (4, 2))}
 
 
 def plot_timeline(
@@ -45,72 +49,59 @@ def plot_timeline(
     components: Sequence[str] | None = None,
     title: str = "",
     topology: Topology | None = None,
-    span: tuple[float, float] | None = None,
-    now: float | None = None,
     zoom: bool = False,
-    remarks: Mapping[str, str] | None = None,
     inches: float = WIDTH_INCHES,
     ax: Axes | None = None,
 ) -> Figure:
     """Plot timelines on a shared axis, for example predicted above observed for each component.
 
     States have a colour, hatch and letter, so the plot is legible in greyscale. Intervals show their cause if
-    it fits. Faults are marked across all lanes; elections and boots are marked on their component's lane.
+    it fits. Faults are marked across all bands; elections and boots are marked on their component's band.
 
     Parameters
     ----------
     timelines
         Timelines that share the same zero time.
     components
-        The lanes, top to bottom. Defaults to services, machines, then other unhealthy components.
+        The components, top to bottom. Defaults to services, machines, then other unhealthy components.
     topology
         If provided, machines are sorted by role and location.
-    span
-        The range to show, in seconds. Defaults to the full range.
-    now
-        The time of a vertical cursor, in seconds.
     zoom
         Show only the period with changes, if that is much shorter than the timeline.
-    remarks
-        Notes to print under the labels, by component.
     inches
         Figure width. Font sizes do not scale with it.
     """
     if not timelines:
         raise ValueError("plot_timeline needs at least one timeline")
-    lanes = list(components) if components is not None else select_default_lanes(timelines, topology)
+    names = list(components) if components is not None else select_components(timelines, topology)
     full_span = (0.0, max(timeline.horizon for timeline in timelines) or 1.0)
-    start, end = span or (find_active_span(timelines, lanes) if zoom else full_span)
-    height = _compute_height_inches(len(lanes), len(timelines))
+    start, end = find_active_span(timelines, names) if zoom else full_span
+    height = _compute_height_inches(len(names), len(timelines))
     figure, axes = get_or_create_axes(ax, (inches, height))
-    lane_height = len(timelines) * ROW_HEIGHT + LANE_GAP
-    for index, component in enumerate(lanes):
-        top = index * lane_height
+    band_height = len(timelines) * ROW_HEIGHT + BAND_GAP
+    for index, component in enumerate(names):
+        top = index * band_height
         if index % 2 == 0:
             axes.axhspan(
-                top - LANE_GAP / 2, top + lane_height - LANE_GAP / 2, color="#f5f7f9", lw=0, zorder=0
+                top - BAND_GAP / 2, top + band_height - BAND_GAP / 2, color="#f5f7f9", lw=0, zorder=0
             )
         for row, timeline in enumerate(timelines):
             _draw_row(axes, timeline, component, top + row * ROW_HEIGHT, (start, end))
             if len(timelines) > 1:
                 _label_row(axes, timeline, top + row * ROW_HEIGHT)
-        for row, timeline in enumerate(timelines):
             _draw_events(axes, timeline, component, top + row * ROW_HEIGHT, (start, end))
-    _draw_faults(axes, timelines, (start, end), len(lanes) * lane_height)
+    _draw_faults(axes, timelines, (start, end))
     axes.set_yticks(
-        [index * lane_height + (len(timelines) * ROW_HEIGHT) / 2 for index in range(len(lanes))],
-        ["\n".join(filter(None, (*lane.split(" — "), (remarks or {}).get(lane)))) for lane in lanes],
+        [index * band_height + (len(timelines) * ROW_HEIGHT) / 2 for index in range(len(names))],
+        [name.replace(" — ", "\n") for name in names],
         fontsize=9,
         color=TEXT_COLOUR,
     )
     axes.tick_params(axis="y", length=0, pad=66 if len(timelines) > 1 else 6)
-    axes.set_ylim(max(1, len(lanes)) * lane_height - LANE_GAP / 2, -LANE_GAP / 2)
+    axes.set_ylim(max(1, len(names)) * band_height - BAND_GAP / 2, -BAND_GAP / 2)
     axes.set_xlim(start, end)
     format_time_axis(axes, start, end, total_s=full_span[1] if (start, end) != full_span else 0.0)
-    if now is not None:
-        axes.axvline(now, color=TEXT_COLOUR, lw=1.2, zorder=6)
-    for side in ("top", "right", "left"):
-        axes.spines[side].set_visible(False)
+    axes.spines[["top", "right", "left"]].set_visible(False)
     axes.spines["bottom"].set_color(GRID_COLOUR)
     axes.set_title(
         title or _build_default_title(timelines),
@@ -120,11 +111,11 @@ def plot_timeline(
         pad=30,
         fontweight="bold",
     )
-    _draw_legend(axes, timelines, lanes, (start, end), height)
+    _draw_legend(axes, timelines, names, (start, end), height)
     return figure
 
 
-def select_default_lanes(timelines: Sequence[Timeline], topology: Topology | None = None) -> list[str]:
+def select_components(timelines: Sequence[Timeline], topology: Topology | None = None) -> list[str]:
     """Return up to 40 components to plot: services, machines, then other unhealthy components."""
     all_names = {component for timeline in timelines for component in timeline.components}
     unhealthy = {
@@ -151,17 +142,15 @@ def select_default_lanes(timelines: Sequence[Timeline], topology: Topology | Non
         machines = sorted(name for name in all_names if "-" in name and name.rsplit("-", 1)[1].isdigit())
     listed_names = set(services) | set(machines)
     other_names = sorted(component for component in unhealthy if component not in listed_names)
-    lanes = services + [m for m in machines if m in unhealthy or len(machines) <= 8] + other_names
-    return lanes[:40]
+    names = services + [m for m in machines if m in unhealthy or len(machines) <= 8] + other_names
+    return names[:40]
 
 
-def _compute_height_inches(lanes: int, rows: int) -> float:
-    return max(2.75, 1.55 + max(1, lanes) * (0.2 + 0.2 * rows))
+def _compute_height_inches(bands: int, rows: int) -> float:
+    return max(2.75, 1.55 + max(1, bands) * (0.2 + 0.2 * rows))
 
 
 def _draw_row(axes: Axes, timeline: Timeline, component: str, y: float, span: tuple[float, float]) -> None:
-    from matplotlib.patches import Rectangle
-
     start, end = span
     intervals = timeline.get_intervals(component)
     last = min(end, timeline.horizon)
@@ -183,7 +172,9 @@ def _draw_row(axes: Axes, timeline: Timeline, component: str, y: float, span: tu
         if right <= left:
             continue
         if _is_not_yet_created(interval):
-            _label_interval(axes, interval, left, right - left, y, end - start)
+            if right - left > 0.12 * (end - start):
+                position = left + (end - start) * 0.004, y + ROW_HEIGHT * 0.43
+                axes.text(*position, NOT_CREATED_YET, va="center", fontsize=6.9, color=MUTED_COLOUR, zorder=5)
             continue
         style = get_state_style(interval.state)
         unhealthy = interval.state is not State.UP
@@ -202,18 +193,6 @@ def _label_interval(
 ) -> None:
     """Write as much as fits of the state's letter, the outage duration and the cause."""
     fraction = width / span_s
-    if _is_not_yet_created(interval):
-        if fraction > 0.12:
-            axes.text(
-                left + span_s * 0.004,
-                y + ROW_HEIGHT * 0.43,
-                NOT_CREATED_YET,
-                va="center",
-                fontsize=6.9,
-                color=MUTED_COLOUR,
-                zorder=5,
-            )
-        return
     letter = STATE_LETTERS[interval.state]
     if not letter or fraction < 0.010:
         return
@@ -224,7 +203,7 @@ def _label_interval(
         parts.append(humanize_duration(interval.length))
     text = " ".join(parts) if len(" ".join(parts)) <= max_chars else letter
     if interval.cause and max_chars > len(text) + 12:
-        text = _truncate(f"{text} · {interval.cause}", max_chars)
+        text = shorten_label(f"{text} · {interval.cause}", max_chars)
     style = STATE_STYLES[interval.state]
     axes.text(
         left + span_s * 0.004, y + ROW_HEIGHT * 0.43, text, va="center", ha="left", fontsize=6.9, color=style.text,
@@ -233,7 +212,7 @@ def _label_interval(
 
 
 def _get_width_ratio(axes: Axes) -> float:
-    """Return the width of the lanes relative to the default, between 0.5 and 1."""
+    """Return the width of the bands relative to the default, between 0.5 and 1."""
     inches = float(axes.figure.bbox.width / axes.figure.dpi)
     return min(1.0, max(0.5, (inches - LABEL_INCHES) / (WIDTH_INCHES - LABEL_INCHES)))
 
@@ -252,21 +231,18 @@ def _label_row(axes: Axes, timeline: Timeline, y: float) -> None:
 
 def _draw_events(axes: Axes, timeline: Timeline, component: str, y: float, span: tuple[float, float]) -> None:
     """Mark elections and boots on the component's row."""
-    points = [
-        event for event in timeline.events
-        if event.component == component and event.kind not in ("fault", "leader") and span[0] <= event.time <= span[1]
-    ]  # fmt: skip
-    if points:
+    times = [
+        event.time for event in _list_marked_events(timeline, {component}) if span[0] <= event.time <= span[1]
+    ]
+    if times:
         axes.plot(
-            [event.time for event in points], [y + ROW_HEIGHT * 0.88] * len(points), ls="none", marker="^", ms=5,
+            times, [y + ROW_HEIGHT * 0.88] * len(times), ls="none", marker="^", ms=5,
             color=TEXT_COLOUR, mec="white", mew=0.5, zorder=7, clip_on=False,
         )  # fmt: skip
 
 
-def _draw_faults(
-    axes: Axes, timelines: Iterable[Timeline], span: tuple[float, float], total_height: float
-) -> None:
-    """Draw a labelled line across all lanes for each fault, merging labels that would overlap."""
+def _draw_faults(axes: Axes, timelines: Iterable[Timeline], span: tuple[float, float]) -> None:
+    """Draw a labelled line across all bands for each fault, merging labels that would overlap."""
     faults = sorted(
         {
             (round(event.time, 2), event.text)
@@ -286,19 +262,12 @@ def _draw_faults(
             groups[-1][1].append(text)
         else:
             groups.append((time, [text]))
-        axes.plot(
-            [time, time],
-            [-LANE_GAP / 2, total_height - LANE_GAP / 2],
-            color="#b00020",
-            lw=1.1,
-            ls=(0, (4, 2)),
-            zorder=4,
-        )
+        axes.axvline(time, zorder=4, **_FAULT_LINE)
     for time, texts in groups:
-        suffix = f" (+{len(texts) - 1})" if len(texts) > 1 else ""
+        label = shorten_label(texts[0], 46) + (f" (+{len(texts) - 1})" if len(texts) > 1 else "")
         align_right = time > span[0] + span_s * 0.7
         axes.annotate(
-            "▼ " + _truncate(texts[0], 46) + suffix if not align_right else _truncate(texts[0], 46) + suffix + " ▼",
+            f"{label} ▼" if align_right else f"▼ {label}",
             (time, 1.0), xycoords=("data", "axes fraction"), xytext=(5 if align_right else -5, 3),
             textcoords="offset points", ha="right" if align_right else "left", va="bottom", fontsize=8, color="#b00020",
         )  # fmt: skip
@@ -310,22 +279,15 @@ def _estimate_label_width(text: str) -> float:
     return (min(len(text), 46) + 8) / 150
 
 
-def _truncate(text: str, max_chars: int) -> str:
-    return text if len(text) <= max_chars else text[: max_chars - 1].rstrip() + "…"
-
-
 def _build_default_title(timelines: Sequence[Timeline]) -> str:
     origins = " and ".join(dict.fromkeys(timeline.origin for timeline in timelines))
     return f"{origins.capitalize()} component states"
 
 
 def _draw_legend(
-    axes: Axes, timelines: Sequence[Timeline], lanes: Sequence[str], span: tuple[float, float], height: float
+    axes: Axes, timelines: Sequence[Timeline], names: Sequence[str], span: tuple[float, float], height: float
 ) -> None:
-    from matplotlib.lines import Line2D
-    from matplotlib.patches import Patch
-
-    shown_components = set(lanes)
+    shown_components = set(names)
     intervals = [
         interval
         for timeline in timelines
@@ -342,7 +304,7 @@ def _draw_legend(
         )
     blank_labels = (
         ["no data"]
-        if any(not timeline.get_intervals(lane) for timeline in timelines for lane in lanes)
+        if any(not timeline.get_intervals(name) for timeline in timelines for name in names)
         else []
     )
     blank_labels += [NOT_CREATED_YET] if any(map(_is_not_yet_created, intervals)) else []
@@ -350,10 +312,10 @@ def _draw_legend(
         handles.append(
             Patch(fc="none", ec=MUTED_COLOUR, ls=(0, (2, 2)), lw=0.5, label=", ".join(blank_labels))
         )
-    if _has_event_markers(timelines, shown_components):
+    if any(_list_marked_events(timeline, shown_components) for timeline in timelines):
         handles.append(Line2D([], [], ls="none", marker="^", color=TEXT_COLOUR, label="election, boot"))
     if any(event.kind == "fault" for timeline in timelines for event in timeline.events):
-        handles.append(Line2D([], [], color="#b00020", ls=(0, (4, 2)), lw=1.1, label="fault"))
+        handles.append(Line2D([], [], label="fault", **_FAULT_LINE))
     if handles:
         axes.legend(
             handles=handles, loc="upper left", bbox_to_anchor=(0.0, -0.62 / (height - 1.3)),
@@ -362,9 +324,6 @@ def _draw_legend(
         )  # fmt: skip
 
 
-def _has_event_markers(timelines: Sequence[Timeline], lanes: set[str]) -> bool:
-    return any(
-        event.component in lanes and event.kind not in ("fault", "leader")
-        for timeline in timelines
-        for event in timeline.events
-    )
+def _list_marked_events(timeline: Timeline, components: set[str]) -> list[Event]:
+    own_events = (event for event in timeline.events if event.component in components)
+    return [event for event in own_events if event.kind not in ("fault", "leader")]

@@ -1,18 +1,19 @@
 """Plot measured history with its forecast interval and its limit."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, cast
 
+import numpy as np
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
+
+from meshlab.capacity.usage.summary import UsageRow
 from meshlab.views import style
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-
-    from meshlab.capacity.usage.summary import UsageRow
+from meshlab.views.plots.axes import (
+    create_figure,
+    format_date_axis,
+    get_figure,
+)
 
 MAX_PANELS = 6
 
@@ -24,18 +25,16 @@ def plot_usage(
 
     `horizon` is in seconds, and `growth` multiplies the measured growth rates.
     """
-    from matplotlib.figure import Figure
-
     shown_rows = sorted(rows, key=lambda row: (_estimate_days_left(row, growth), not row.limit))[
         : 1 if ax else MAX_PANELS
     ]
     if ax is not None:
-        figure = cast("Figure", ax.figure)
+        figure = get_figure(ax)
         axes = [ax]
     else:
         columns = min(len(shown_rows), 2)
         grid_rows = -(-len(shown_rows) // columns)
-        figure = Figure(figsize=(10, 0.8 + 2.7 * grid_rows), layout="constrained")
+        figure = create_figure(10, 0.8 + 2.7 * grid_rows)
         axes = [figure.add_subplot(grid_rows, columns, index + 1) for index in range(len(shown_rows))]
         if len(rows) > len(shown_rows):
             figure.suptitle(f"The {len(shown_rows)} most urgent of {len(rows)} resources", fontsize=11)
@@ -57,9 +56,6 @@ def _estimate_days_left(row: UsageRow, growth: float) -> float:
 
 
 def _draw_resource(ax: Axes, row: UsageRow, horizon_days: float, growth: float) -> None:
-    import numpy as np
-    from matplotlib import dates
-
     measurement = row.measurement
     trend = row.planned_trend
     days_left = _estimate_days_left(row, growth)
@@ -116,7 +112,5 @@ def _draw_resource(ax: Axes, row: UsageRow, horizon_days: float, growth: float) 
     ax.set_ylim(0, 1.15 * max_value / scale if row.limit else None)
     ax.set_ylabel(unit)
     ax.set_title(f"{row.label[:60]}\n{subtitle}", loc="left", fontsize=10, parse_math=False)
-    locator = dates.AutoDateLocator(minticks=3, maxticks=8)  # type: ignore[no-untyped-call]
-    ax.xaxis.set_major_locator(locator)
-    ax.xaxis.set_major_formatter(dates.ConciseDateFormatter(locator))  # type: ignore[no-untyped-call]
+    format_date_axis(ax, max_ticks=8)
     ax.spines[["top", "right"]].set_visible(False)

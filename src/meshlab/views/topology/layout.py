@@ -127,7 +127,7 @@ def compute_layout(
         width = min_width
     site_height = max((site.box.height for site in sites), default=0.0)
     for site in sites:
-        _stretch_site(site, site_height)
+        _extend_site(site, site_height)
         local_groups = [group for group, home in home_sites.items() if home == site.name]
         for index, group in enumerate(reversed(local_groups)):
             site.rails[group] = site.box.bottom - 0.22 - index * ROW_HEIGHT
@@ -254,7 +254,7 @@ def _count_columns(cards: Sequence[Card], has_zones: bool) -> int:
     return max(1, min(_MAX_COLUMNS, len(cards), math.ceil(weight / (2 if has_zones else 4))))
 
 
-def _stretch_site(site: SiteLayout, height: float) -> None:
+def _extend_site(site: SiteLayout, height: float) -> None:
     """Give a site the height of the tallest one. Without zones, spread its rows over the extra space."""
     slack = height - site.box.height
     site.box = replace(site.box, height=height)

@@ -1,21 +1,19 @@
 """Render the topology diagram with matplotlib, for reports and saved notebooks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING
+
+from matplotlib.axes import Axes
+from matplotlib.collections import PolyCollection
+from matplotlib.figure import Figure
+from matplotlib.lines import Line2D
+from matplotlib.patches import FancyBboxPatch
 
 from meshlab.model import State, Topology
 from meshlab.views import style
+from meshlab.views.topology.colouring import Colouring
 from meshlab.views.topology.drawing import TopologyDrawer
 from meshlab.views.topology.shapes import Grid, Label, Line, Rectangle, Shape, VoterMarker
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-
-    from meshlab.views.topology.colouring import Colouring
 
 _MAX_WIDTH_INCHES = 20.0
 
@@ -42,8 +40,6 @@ def plot_topology(
     colouring
         Values to show as colours, with a legend.
     """
-    from matplotlib.figure import Figure
-
     marks = colouring.marks if colouring else None
     drawing = TopologyDrawer(topology, compact=compact, marks=marks).draw(timeline_state or {})
     legend_top = drawing.height
@@ -88,8 +84,6 @@ def _add_shape(ax: Axes, shape: Shape, scale: float) -> None:
 
 
 def _add_rectangle(ax: Axes, rectangle: Rectangle, scale: float) -> None:
-    from matplotlib.patches import FancyBboxPatch
-
     box = rectangle.box
     radius = rectangle.radius
     patch = FancyBboxPatch(
@@ -108,8 +102,6 @@ def _add_rectangle(ax: Axes, rectangle: Rectangle, scale: float) -> None:
 
 
 def _add_grid(ax: Axes, grid: Grid, scale: float) -> None:
-    from matplotlib.collections import PolyCollection
-
     size = grid.size
     squares = [((x, y), (x + size, y), (x + size, y + size), (x, y + size)) for x, y in grid.corners]
     collection = PolyCollection(
@@ -119,8 +111,6 @@ def _add_grid(ax: Axes, grid: Grid, scale: float) -> None:
 
 
 def _add_line(ax: Axes, line: Line, scale: float) -> None:
-    from matplotlib.lines import Line2D
-
     xs, ys = zip(*line.points, strict=True)
     artist = Line2D(
         xs,
@@ -136,8 +126,6 @@ def _add_line(ax: Axes, line: Line, scale: float) -> None:
 
 
 def _add_marker(ax: Axes, marker: VoterMarker, scale: float) -> None:
-    from matplotlib.lines import Line2D
-
     artist = Line2D(
         [marker.x],
         [marker.y],

@@ -31,19 +31,19 @@ def draw_rails(canvas: Canvas) -> None:
         site = _find_rail_site(canvas, group.name)
         y = site.rails[group.name] if site else layout.rails[group.name]
         colour = style.BADGE_COLOURS["etcd" if group.engine == "etcd" else "vault"][0]
-        lanes = []
+        line_xs = []
         for voter in voters:
             box = layout.cards[voter]
-            lane = box.x - 0.085 - 0.10 * (index % 2)
+            line_x = box.x - 0.085 - 0.10 * (index % 2)
             marker_y = (
                 box.y + min(0.38, layout.sizes.card_header - 0.12) + 0.28 * index % max(0.3, box.height - 0.5)
             )
-            lanes.append(lane)
+            line_xs.append(line_x)
             is_lost = not canvas.states.get(voter, State.UP).serving
-            points = ((box.x, marker_y), (lane, marker_y), (lane, y))
+            points = ((box.x, marker_y), (line_x, marker_y), (line_x, y))
             canvas.add(Line(points, colour, 1.3, ":" if is_lost else "-", z=2.5))
             canvas.add(VoterMarker(box.x, marker_y, colour, is_lost))
-        # The label starts right of the lanes of every group whose rail is next to this one.
+        # The label starts right of the vertical lines of every group whose rail is next to this one.
         label_x = 0.04 + max(
             layout.cards[voter].x
             for other in canvas.topology.raft_groups
@@ -51,7 +51,7 @@ def draw_rails(canvas: Canvas) -> None:
             for voter in other.voters
             if voter in layout.cards
         )
-        canvas.add(Line(((min(lanes), y), (label_x - 0.07, y)), colour, 1.8, z=2.5))
+        canvas.add(Line(((min(line_xs), y), (label_x - 0.07, y)), colour, 1.8, z=2.5))
         label = _describe_quorum(canvas, group)
         canvas.add_text(label_x, y, label, 7.5, colour=colour, bold=True)
         state = canvas.states.get(group.name)

@@ -408,11 +408,11 @@ class TimeControls {
   }
 
   toPosition(time) {
-    return interpolate(this.model.get("pace"), time);
+    return interpolate(this.model.get("playback_times"), time);
   }
 
   toTime(position) {
-    return interpolate(this.model.get("pace").map(([x, y]) => [y, x]), position);
+    return interpolate(this.model.get("playback_times").map(([x, y]) => [y, x]), position);
   }
 
   findNextChange() {
@@ -473,7 +473,7 @@ function render({ model, el }) {
     ["selected", () => view.showSelection()],
   ];
   const controls = model.get("changes") ? new TimeControls(model, view.header) : null;
-  if (controls) listeners.push(...["time", "time_label", "pace"].map((name) => [name, () => controls.show()]));
+  if (controls) listeners.push(...["time", "time_label", "playback_times"].map((name) => [name, () => controls.show()]));
   for (const [name, listener] of listeners) {
     model.on(`change:${name}`, listener);
     listener();

@@ -14,12 +14,14 @@ from meshlab.base.units import humanize_duration
 from meshlab.model import Interval, State, Timeline, Topology
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.simulate.verdict.losses import list_failed_components
-from meshlab.views.panels.components.playback import compute_pace
+from meshlab.views.images import NotebookFigure
+from meshlab.views.panels.components.playback import map_playback_times
 from meshlab.views.shortlist import list_service_rows
 from meshlab.views.state_badges import STATE_SYMBOLS, make_state_cell
 from meshlab.views.topology.dependencies import find_dependencies
 from meshlab.views.topology.details import describe_components
 from meshlab.views.topology.drawing import TopologyDrawer
+from meshlab.views.topology.plot import plot_topology
 from meshlab.views.topology.svg import encode_drawing
 
 _ASSET_DIR = Path(__file__).parent
@@ -40,7 +42,7 @@ class Diagram(anywidget.AnyWidget):
     show_pods
         Show where application pods normally run.
     narrow
-        Omit each machine's hardware, to leave more room for the panel's controls.
+        Omit each machine's hardware, to leave more space for the panel's controls.
 
     Attributes
     ----------
@@ -154,8 +156,8 @@ class TimelineDiagram(Diagram):
         The displayed moment, in seconds from the start of the timeline.
     changes
         The times at which a state changes. Buttons step through them.
-    pace
-        The result of `compute_pace`. The slider follows it too, unless it is `linear`.
+    playback_times
+        The result of `map_playback_times`. The slider follows it too, unless it is `linear`.
     shown_time
         The last `time` that was drawn. Playback waits for it, so that a slow kernel gets no backlog.
     """
@@ -164,7 +166,7 @@ class TimelineDiagram(Diagram):
     time_label = traitlets.Unicode("").tag(sync=True)
     horizon = traitlets.Float(0.0).tag(sync=True)
     changes: traitlets.List[float] = traitlets.List().tag(sync=True)
-    pace: traitlets.List[tuple[float, float]] = traitlets.List().tag(sync=True)
+    playback_times: traitlets.List[tuple[float, float]] = traitlets.List().tag(sync=True)
     linear = traitlets.Bool(False).tag(sync=True)
     shown_time = traitlets.Float(0.0).tag(sync=True)
 
@@ -193,7 +195,7 @@ class TimelineDiagram(Diagram):
         with self.hold_sync():
             self.horizon = timeline.horizon
             self.changes = sorted({0.0, *(interval.start for interval in intervals if interval.start > 0)})
-            self.pace = compute_pace(intervals, timeline.horizon)
+            self.playback_times = map_playback_times(intervals, timeline.horizon)
             self.time = time
             self._show_current_time()
 
@@ -235,6 +237,11 @@ class TimelineDiagram(Diagram):
             if known
             else ("no service state is known", None)
         ]
+
+
+def render_diagram_image(topology: Topology, states: Mapping[str, State], description: str) -> str:
+    """Return the image that takes the place of a `Diagram` in a saved notebook."""
+    return NotebookFigure(plot_topology(topology, timeline_state=states, compact=True), description).html()
 
 
 def shorten_verdict(effects: Sequence[tuple[str, State]]) -> list[tuple[str, State | None]]:

@@ -68,7 +68,7 @@ function render({ model, el }) {
   kernel?.anyMessage?.connect(onKernelMessage);
 
   function showConnectionState(node) {
-    node.classList.toggle("meshlab-away", disconnected);
+    node.classList.toggle("meshlab-disconnected", disconnected);
     for (const child of getOtherWidgets(node)) {
       child.inert = disconnected;
       for (const control of child.querySelectorAll("button, input, select, textarea")) {

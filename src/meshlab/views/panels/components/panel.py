@@ -1,18 +1,15 @@
 """The base class of notebook panels, and helpers for updating them safely from several threads."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from functools import wraps
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
-from meshlab.base.reporting.html import render_message
+import ipywidgets as widgets
 
-if TYPE_CHECKING:
-    import ipywidgets as widgets
-
-    from meshlab.views.panels.components.saved_view import SavedView
+from meshlab.base.reporting.html import Cell, html_table, render_message
+from meshlab.views.panels.components.heartbeat import PANEL_CSS_CLASS, KernelHeartbeat
+from meshlab.views.panels.components.saved_view import SavedView
 
 RECONNECT_ADVICE = (
     "Reload the page to reconnect if the kernel is still running. Otherwise select this cell, "
@@ -42,14 +39,10 @@ class Panel:
 
     def widget(self) -> widgets.VBox:
         """Return the widget to display. It is created once."""
-        import ipywidgets
-
-        from meshlab.views.panels.components.heartbeat import PANEL_CSS_CLASS, KernelHeartbeat
-
         with self._lock:
             if self._container is None:
                 self._heartbeat = KernelHeartbeat(self.advice(), self.regions())
-                container = ipywidgets.VBox([self._heartbeat, *self._build()])
+                container = widgets.VBox([self._heartbeat, *self._build()])
                 container.add_class(PANEL_CSS_CLASS).add_class(self.name)
                 self._container = container
                 self._refresh()
@@ -73,15 +66,12 @@ class Panel:
 
     def _refresh(self) -> None:
         """Update the widgets from the current state, if the panel is displayed."""
-        raise NotImplementedError
 
     def _ipython_display_(self) -> None:
-        from meshlab.views.panels.components.saved_view import SavedView
-
         widget = self.widget()
         with self._lock:
             if self._saved_view is None:
-                # Later pictures are drawn without the lock. A change meanwhile schedules another one.
+                # Later saved views are drawn without the lock. A change meanwhile schedules another one.
                 self._saved_view = SavedView(widget, self._summarize, self.html)
             self._saved_view.display()
 
@@ -108,10 +98,20 @@ def synchronized[Method: Callable[..., Any]](method: Method) -> Method:
 
 def build_split(controls: Sequence[widgets.Widget], diagram: widgets.Widget) -> widgets.Box:
     """Put a column of controls beside the diagram, or above it when the page is narrow."""
-    import ipywidgets
+    column = widgets.VBox(controls).add_class("meshlab-controls")
+    return widgets.Box([column, diagram]).add_class("meshlab-split")
 
-    column = ipywidgets.VBox(controls).add_class("meshlab-controls")
-    return ipywidgets.Box([column, diagram]).add_class("meshlab-split")
+
+def render_service_table(
+    css_class: str,
+    caption: str,
+    headings: Sequence[str],
+    rows: Sequence[Sequence[str | Cell]],
+    notes: Sequence[str],
+) -> str:
+    """Return a table, or only its caption if it has no rows, and the notes on what it leaves out."""
+    table = html_table(css_class, caption, headings, rows) if rows else f"<p>{render_message(caption)}</p>"
+    return table + "".join(f"<p>{render_message(note)}</p>" for note in notes)
 
 
 def render_side_by_side(left: str, right: str) -> str:
@@ -130,10 +130,4 @@ def render_collapsed(summary: str, lines: Sequence[str]) -> str:
 
 def render_caveat(sentence: str) -> str:
     """Return a warning that precedes a result, or nothing if the sentence is empty."""
-    return f'<p class="meshlab-status caution">▲ {render_message(sentence)}.</p>' if sentence else ""
-
-
-def set_if_changed(widget: Any, value: str) -> None:
-    """Set an HTML widget's value only if it differs, to avoid resending it to the browser."""
-    if widget.value != value:
-        widget.value = value
+    return f'<p class="meshlab-status warning">▲ {render_message(sentence)}.</p>' if sentence else ""

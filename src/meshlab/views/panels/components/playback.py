@@ -1,4 +1,4 @@
-"""The pace at which a timeline is played. An election of one second and an outage of hours must both be visible."""
+"""The speed at which a timeline is played. An election of one second and an outage of hours must both be visible."""
 
 import math
 from collections.abc import Sequence
@@ -10,7 +10,7 @@ _MIN_PERIOD_S = 0.7
 _MAX_TOTAL_S = 60.0
 
 
-def compute_pace(intervals: Sequence[Interval], horizon: float) -> list[tuple[float, float]]:
+def map_playback_times(intervals: Sequence[Interval], horizon: float) -> list[tuple[float, float]]:
     """Return (time in the timeline, time in the playback) in seconds, for both ends and every change of state.
 
     A period in which everything is up gets the minimum. Any other gets one more second for each factor of ten in

@@ -79,7 +79,7 @@ def render_run_status(
     if is_error:
         role, style = "alert", " bad"
     elif status is not None and status.pause_reason == "irreversible":
-        role, style = "alert", " caution"
+        role, style = "alert", " warning"
     text = "<br>".join(escape(line) for line in lines if line)
     if billing := get_idle_billing(status):
         text += render_billing(billing)

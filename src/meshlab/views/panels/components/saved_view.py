@@ -1,7 +1,7 @@
-"""The picture of a panel that a saved notebook keeps.
+"""The static view of a panel that a saved notebook keeps.
 
 A widget dies with its kernel. JupyterLab then shows an error, and ignores any HTML in the same output. A panel
-therefore has two outputs: the widget, then its picture. A style sheet in the second hides whichever does not apply.
+therefore has two outputs: the widget, then its static view. A style sheet in the second hides whichever does not apply.
 An untrusted notebook loses the style sheet, but it does not render widgets either.
 """
 
@@ -15,7 +15,7 @@ from IPython.core.display_functions import DisplayHandle, publish_display_data
 from meshlab.views.panels.components.background import LatestRequestWorker
 
 QUIET_PERIOD_S = 1.0
-"""Drawing the picture is slower than a click, so it waits until the panel has not changed for this long."""
+"""Drawing the static view is slower than a click, so it waits until the panel has not changed for this long."""
 _STYLE = (
     "<style>"
     ".jp-OutputArea-child:has(.meshlab-panel) + .jp-OutputArea-child:has(.meshlab-saved),"
@@ -28,14 +28,14 @@ _NOTE = "<p><em>A saved view. To use the panel, run the cells above and then thi
 
 
 class SavedView:
-    """Displays a panel's widget and its picture, and keeps the picture current.
+    """Displays a panel's widget and its static view, and keeps the static view current.
 
     Parameters
     ----------
     summarize
-        Returns the panel's state as plain text. The picture is redrawn only when this text changes.
+        Returns the panel's state as plain text. The static view is redrawn only when this text changes.
     render
-        Returns the picture as HTML. It is stored in the notebook, so it must contain no secret.
+        Returns the static view as HTML. It is stored in the notebook, so it must contain no secret.
     """
 
     def __init__(
@@ -59,7 +59,7 @@ class SavedView:
         self._handle.display(bundle, raw=True)
 
     def update(self) -> None:
-        """Replace the picture in every cell that shows it, if the panel has changed."""
+        """Replace the static view in every cell that shows it, if the panel has changed."""
         if self._summarize() != self._summary:
             self._handle.update(self._build_bundle(), raw=True)
 

@@ -51,7 +51,7 @@ function render({ model, el }) {
   }
 
   function updateStates() {
-    const states = model.get("stands");
+    const states = model.get("states");
     for (const [id, row] of rows) {
       row.children[0].className = states[id];
       row.children[0].textContent = model.get("labels")[states[id]];
@@ -95,7 +95,7 @@ function render({ model, el }) {
   });
 
   model.on("change:titles", build);
-  model.on("change:stands", updateStates);
+  model.on("change:states", updateStates);
   model.on("change:chosen", updateSelection);
   build();
   // The list has no height to scroll in until it is attached to the page.
@@ -108,7 +108,7 @@ function render({ model, el }) {
   return () => {
     attached.disconnect();
     model.off("change:titles", build);
-    model.off("change:stands", updateStates);
+    model.off("change:states", updateStates);
     model.off("change:chosen", updateSelection);
   };
 }

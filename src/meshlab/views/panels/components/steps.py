@@ -29,13 +29,13 @@ def format_step_state(state: str) -> str:
 class StepList(anywidget.AnyWidget):
     """Steps grouped by phase.
 
-    `titles` lists ``[step id, title]`` pairs, and `irreversible` lists step ids. `stands` and `phases` map step
+    `titles` lists ``[step id, title]`` pairs, and `irreversible` lists step ids. `states` and `phases` map step
     ids to states and to phase names. `chosen` is the selected step's id.
     """
 
     _esm = (Path(__file__).parent / "steps.js").read_text(encoding="utf-8")
     titles: traitlets.List[list[str]] = traitlets.List().tag(sync=True)
-    stands = traitlets.Dict().tag(sync=True)
+    states = traitlets.Dict().tag(sync=True)
     phases = traitlets.Dict().tag(sync=True)
     irreversible: traitlets.List[str] = traitlets.List().tag(sync=True)
     labels = traitlets.Dict({state: format_step_state(state) for state in STEP_SYMBOLS}).tag(sync=True)

@@ -1,20 +1,15 @@
 """A timeline image with an HTML cursor that moves without redrawing the plot."""
 
-from __future__ import annotations
+from matplotlib.figure import Figure
 
-from typing import TYPE_CHECKING
-
-from meshlab.views.state_badges import render_svg_image
-
-if TYPE_CHECKING:
-    from matplotlib.figure import Figure
+from meshlab.views.images import render_svg_image
 
 
 class TimelineImage:
     """A rendered timeline and the mapping from time to position. `figure` must have a single axes, in seconds."""
 
     def __init__(self, figure: Figure, alt_text: str) -> None:
-        self.picture = render_svg_image(figure, alt_text)  # rendering finalises the layout
+        self.markup = render_svg_image(figure, alt_text)  # rendering finalises the layout
         (axes,) = figure.axes
         box = axes.get_position()  # the plot area, in fractions of the image size
         self.left = box.x0
@@ -32,7 +27,7 @@ class TimelineImage:
     def html(self, time: float) -> str:
         """Return the image with the cursor at `time`."""
         wrapper_style = "position:relative;display:inline-block;max-width:100%;line-height:0"
-        return f'<div style="{wrapper_style}">{self.picture}{self.render_cursor(time)}</div>'
+        return f'<div style="{wrapper_style}">{self.markup}{self.render_cursor(time)}</div>'
 
     def render_cursor(self, time: float) -> str:
         """Return the cursor's HTML. It is hidden if `time` is out of range."""
