@@ -18,6 +18,7 @@ from meshlab.views.panels.components.diagram import Diagram, TimelineDiagram
 from meshlab.views.panels.components.playback import map_playback_times
 from meshlab.views.panels.failures import FailurePanel
 from meshlab.views.state_badges import STATE_SYMBOLS
+from meshlab.views.style import BADGE_COLOURS
 from meshlab.views.topology.pools import MAX_CARDS_PER_PLACE, MIN_POOL_SIZE, group_machines
 from support.diagram import click, list_targets, list_texts
 from support.workload_clusters import make_app, make_rack
@@ -120,6 +121,14 @@ def test_hosts_beyond_the_list_appear_when_they_fail() -> None:
 def test_saved_notebook_keeps_a_picture() -> None:
     html = FailurePanel(reference(), ["master-1"])._repr_mimebundle_()["text/html"]
     assert 'alt="With master-1 down' in html and "data:image/png;base64," in html
+
+
+def test_the_run_panel_draws_no_chain_in_its_own_green() -> None:
+    def count_green(diagram: Diagram) -> int:
+        diagram.show({}, "not read")
+        return sum(shape.get("fill") == BADGE_COLOURS["solana"][0] for shape in diagram.scene["elements"])
+
+    assert count_green(Diagram(reference())) > count_green(Diagram(reference(), narrow=True)) == 0
 
 
 def list_ethereum_badges(diagram: Diagram) -> list[str]:

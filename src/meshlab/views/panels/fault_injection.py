@@ -187,7 +187,7 @@ class BreakPanel(Panel):
             A fault is active.
         """
         if faults := self.faults:
-            display(self)
+            display(self)  # type: ignore[no-untyped-call]
             raise NotYet(f"{'; '.join(faults)}: press `Heal`, and run all cells once the cluster is back")
 
     def replace_hardware(self) -> None:

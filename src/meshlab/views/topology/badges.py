@@ -50,14 +50,19 @@ def arrange_badges(
     placement: Placement | None,
     *,
     plain: bool = False,
+    only_states: bool = False,
 ) -> list[list[Badge]]:
-    """Return a card's badges in rows that fit its width. `plain` badges have no colours."""
+    """Return a card's badges in rows that fit its width.
+
+    `plain` badges have no colours. With `only_states`, only those that show a state have one.
+    """
     text_width = card_width - 0.4
     badges = _list_unhealthy_members(card, states, text_width) if card.is_pool else []
     if not card.is_mixed:
         badges += _list_services(topology, card, states)
-    if plain:
-        badges = [Badge(badge.text, _PLAIN_FILL, style.TEXT_COLOUR) for badge in badges]
+    for index, badge in enumerate(badges):
+        if plain or (only_states and not badge.outlined):
+            badges[index] = Badge(badge.text, _PLAIN_FILL, style.TEXT_COLOUR)
     for label in _list_plain_labels(topology, card, placement):
         state = states.get(label, State.UP)
         text = truncate(label if state.serving else f"{label}: {state}", text_width, BADGE_POINTS)

@@ -41,7 +41,7 @@ class TopologyDrawer:
     compact
         Omit details so that the diagram fits beside a panel's controls at the same text size.
     narrow
-        Also omit each machine's hardware.
+        Also omit each machine's hardware, and the colours of the chains, whose green would pass for a state.
     list_services
         List the services whose state is known.
     list_healthy_components
@@ -88,7 +88,13 @@ class TopologyDrawer:
         topology = self.topology
         badge_rows = {
             card.name: arrange_badges(
-                topology, card, states, self._sizes.card_width, self.placement, plain=bool(self._marks)
+                topology,
+                card,
+                states,
+                self._sizes.card_width,
+                self.placement,
+                plain=bool(self._marks),
+                only_states=self._sizes is NARROW,
             )
             for card in self.cards
         }

@@ -339,7 +339,8 @@ class DiagramView {
     const scene = this.model.get("scene");
     if (!scene.elements) return;
     this.svg.setAttribute("aria-label", scene.description);
-    this.root.parentNode.style.setProperty("--meshlab-diagram-width", `${scene.width}px`);
+    const column = this.root.closest(".meshlab-beside") ?? this.root.parentNode;
+    column.style.setProperty("--meshlab-diagram-width", `${scene.width}px`);
     this.root.style.setProperty("--meshlab-diagram-height", `${scene.height}px`);
     this.viewport.resize(scene.width, scene.height);
     this.shapeLayer.replaceChildren(...createShapes(scene.elements));
