@@ -71,7 +71,7 @@ def resolve(
             break
         _pause(context)
     if is_removal:
-        return Resolution("adopted", "the resource was removed", {})
+        return Resolution("adopted", "the resource was removed", Result())
     if isinstance(probe, Unclear):
         return Resolution("needs-you", probe.reason)
     if operation.absence_proves_no_effect(context):

@@ -94,8 +94,8 @@ class LaunchTemplate(AwsOperation):
         """Compare the template's fields. A missing AMI or security group is reported by its own step."""
         from meshlab.live.aws.compute import get_template_data
 
-        image = context.get_result("aws/preflight").read_as(AccountResult).image
-        group = context.find_resource_id("aws/security-group")
+        image = context.get_result("aws/preflight").read_as(AccountResult).image or ""
+        group = context.get_result("aws/security-group").resource_id
         key = (
             "the cluster's KMS key"
             if DISK_KEY_STEP_ID in context.absent
@@ -127,7 +127,7 @@ class LaunchTemplate(AwsOperation):
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         from meshlab.live.aws.compute import create_launch_template, renew_launch_template
 
-        image = context.require_result("aws/preflight").read_as(AccountResult).image
+        image = context.require_result("aws/preflight").read_as(AccountResult).image or ""
         group = context.require_result("aws/security-group").resource_id
         spec = self._build_launch_spec(image, group, get_disk_key_arn(self.step, context))
         tags = self.build_tags(context)

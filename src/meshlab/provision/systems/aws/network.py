@@ -282,7 +282,7 @@ class RouteTableOperation(AwsOperation):
             )
 
     def _get_subnet_ids(self, context: OperationContext) -> set[str]:
-        return {context.find_resource_id(step) for step in self.subnet_steps} - {None}
+        return set(filter(None, map(context.find_resource_id, self.subnet_steps)))
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         from meshlab.live.aws.network import associate_route_table, create_route, create_route_table

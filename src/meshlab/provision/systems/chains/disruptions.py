@@ -284,7 +284,7 @@ class LabelReplica(Operation):
     labels: dict[str, str]
 
     def declare(self) -> Declaration:
-        return replace(super().declare(), replica=self.replica)
+        return declare_replica(super().declare(), self.replica, guard=None)
 
     @property
     def _pod(self) -> dict[str, Any]:

@@ -122,4 +122,4 @@ def wait_for_following(context: OperationContext, role: str, machines: Collectio
         return Found.with_details(machines=[item.machine for item in ready if item.name in following])
 
     timeout_s = context.target.timeouts.replicas_healthy
-    return set(context.wait_until(check, timeout_s, f"checking the copies of {role}")["machines"])
+    return set(context.wait_until(check, timeout_s, f"checking the copies of {role}").details["machines"])

@@ -93,7 +93,7 @@ class SyncFlannel(PodWatchingOperation):
         timeout_s = context.target.timeouts.kubernetes_api
         rendered = context.wait_until(lambda: self._read_rendered(context), timeout_s, self.step.title)
         # Talos lists the role and the ConfigMap before the DaemonSet that needs them.
-        for item in rendered["objects"]:
+        for item in rendered.details["objects"]:
             self._apply(context, item)
         with translate_kubernetes_errors(self.step.title):
             node_count = len(context.connections.kubernetes.list("v1", "Node"))

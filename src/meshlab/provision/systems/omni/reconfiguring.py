@@ -144,7 +144,7 @@ class ReconfigureMachine(SyncOmniCluster):
             return probe
 
         status = self.wait_until(context, check_stable, context.target.timeouts.machine_running)
-        if error := hide_patch_secrets(status["error"], context.secret_store):
+        if error := hide_patch_secrets(status.details["error"], context.secret_store):
             raise StepFailed(
                 f"{self.step.title}: machine config rejected: {error}. Correct the patches and plan again"
             )

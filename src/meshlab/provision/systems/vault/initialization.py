@@ -213,7 +213,7 @@ class InitializeVault(WaitsOnVault):
             return Found.with_details(initialised=initialized)
 
         timeout_s = context.target.timeouts.pods_running
-        return bool(self.wait_until(context, check, timeout_s)["initialised"])
+        return bool(self.wait_until(context, check, timeout_s).details["initialised"])
 
     def perform(self, context: OperationContext) -> Result:
         context.secret_store.verify_writable()
