@@ -1,5 +1,7 @@
 """The design that `explore` recommends is the cheapest, no worse for anyone, and can be deployed."""
 
+import random
+
 import pandas as pd
 import pytest
 
@@ -30,6 +32,41 @@ def test_a_further_offer_does_not_make_the_recommendation_dearer():
     # The offer does make designs without a spare both cheaper and more reliable.
     figures = searches[1].frontier()[["usd_per_month", "failed_request_fraction"]]
     assert (figures < after[figures.columns]).all(axis=1).any()
+
+
+def explore_total_usd(cluster, **dimensions):
+    """Return the recommended design's monthly price with that of the move, and the search."""
+    search = cluster.explore(horizon=HORIZON, **dimensions)
+    row = search.frontier().loc[search.recommended]
+    return row["usd_per_month"] + row["usd_once"] / 3, search
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_neither_the_first_offer_of_a_site_nor_its_second_makes_the_recommendation_dearer(seed):
+    rng = random.Random(seed)
+    cluster = build_hosted_cluster().update("dc-1", place=("hosted", "datacentre")[seed % 2])
+    rate = rng.randint(3400, 6000)  # Two replicas lack N+1 capacity.
+    cluster = cluster.update("ethereum", requests_per_second=rate, max_requests_per_second=4000)
+    dear = LARGE | {"sites": ["dc-1"], "monthly_cost": rng.randint(600, 1500)}
+    cheap = dear | {"name": "cheap", "monthly_cost": rng.randint(200, 400), "setup_cost": seed // 2 * 5000}
+
+    without, _ = explore_total_usd(cluster)
+    with_first, search = explore_total_usd(with_offers(cluster, dear))
+    with_second, _ = explore_total_usd(with_offers(cluster, dear, cheap))
+
+    assert with_first <= without + 1
+    assert with_second <= with_first + 1
+    assert (with_second < with_first - 1) == (not cheap["setup_cost"])
+    assert "(priced like worker-2)" in search.frontier().loc[search.recommended, "changes"]
+    assert "priced like worker-2" in search.path(search.recommended).loc[1, "change"]
+
+
+def test_the_first_offer_of_a_site_does_not_make_a_further_worker_dearer():
+    cluster = build_hosted_cluster().add_workload("shop", replicas=3, memory="35GiB")
+    limits = {"service": "shop"}
+    without, _ = explore_total_usd(cluster, **limits)
+    with_first, _ = explore_total_usd(with_offers(cluster, LARGE), **limits)
+    assert with_first <= without + 1
 
 
 def test_the_slowest_chain_hides_neither_the_loss_nor_the_gain_of_another(two_chains):

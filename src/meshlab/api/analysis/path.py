@@ -12,6 +12,7 @@ from meshlab.api.result import build_frame
 from meshlab.base.messages.sanitize import format_count, join_names
 from meshlab.base.units import humanize_bandwidth
 from meshlab.capacity.cost.lead_times import count_sync_days
+from meshlab.capacity.cost.offers import describe_copied_price
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
 from meshlab.capacity.explore.chain_servers import list_errors
@@ -123,7 +124,7 @@ def _describe_stage(stage: Stage, chosen: Topology, horizon_s: float) -> StageTe
 
 def _describe_server(machine: Machine, chosen: Topology) -> str:
     size = f"{machine.cores:g} cores, {machine.memory / 2**30:,.0f} GiB" if machine.cores else ""
-    details = [machine.offer or machine.instance_type or size]
+    details = [machine.offer or machine.instance_type or size, describe_copied_price(machine)]
     if machine.name not in chosen:
         details.append("only until the move is done")
     text = ", ".join(filter(None, details))

@@ -54,7 +54,7 @@ def _replace_rented(old: Machine, new: Machine, topology: Topology, sampler: Pri
     # An offer does not state its system disk.
     is_comparable = [d for d in old.disks if d.system] == [d for d in new.disks if d.system]
     if offered and is_comparable and not sampler.has_user_price(old.name):
-        return replace(offered, gaps=tuple(gap for gap in offered.gaps if gap != OLD_PRICE_GAP))
+        return offered
     return replace(new, offer="", gaps=tuple(dict.fromkeys((*new.gaps, OLD_PRICE_GAP))))
 
 

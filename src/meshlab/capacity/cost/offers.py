@@ -3,10 +3,12 @@
 An offer is a server size with a monthly price. A machine's `gaps` name the fields that were assumed, not stated.
 """
 
+from collections.abc import Iterable
 from dataclasses import replace
 
 from meshlab.capacity.cost.line import HOURS_PER_MONTH
 from meshlab.model import Disk, Machine, Site, Topology, UnknownComponent, Zone
+from meshlab.model.components import is_specified
 from meshlab.model.components.offers import Offer
 from meshlab.model.spec import reference
 from meshlab.model.tables.loading import load_prices
@@ -15,19 +17,15 @@ from meshlab.model.topology import get_stated_components
 
 _SYSTEM_DISK = Disk("sda", 480e9, "ssd", system=True)
 """The boot disk that an offered server is assumed to have beside its data disks."""
+_COPIED_PRICE_GAP = "monthly-cost: not an offer; priced like "
 
 
 def list_offers(topology: Topology, site: str) -> tuple[Offer, ...]:
-    """Return what can be ordered at a site: its offers, or else a copy of each kind of worker that it has.
+    """Return what an order can take at a site: its offers, or else its `list_copies`. The cheapest comes first."""
+    return _sort_by_price(list_stated_offers(topology, site)) or list_copies(topology, site)
 
-    The cheapest comes first. A copy has `like` set, and no price if its original has none of its own.
 
-    Examples
-    --------
-    >>> [offer.like for offer in list_offers(reference(), "dc-1")]
-    ['worker-1', 'worker-2', 'worker-3']
-    """
-    offers = list_stated_offers(topology, site) or _copy_servers(topology, site)
+def _sort_by_price(offers: Iterable[Offer]) -> tuple[Offer, ...]:
     return tuple(sorted(offers, key=lambda offer: (offer.monthly_cost is None, offer.monthly_cost or 0.0)))
 
 
@@ -109,8 +107,33 @@ def fit_offer(topology: Topology, wanted: Machine) -> Machine | None:
                 disks=tuple(replace(disk, size=sizes.get(disk, disk.size)) for disk in wanted.disks),
                 monthly_cost=offer.monthly_cost,
                 purchase_cost=offer.purchase_cost,
+                gaps=tuple(gap for gap in wanted.gaps if not gap.startswith("monthly-cost:")),
             )
     return None
+
+
+def order_like(topology: Topology, template: Machine) -> Machine:
+    """Return what an order for a copy of a machine delivers: at a site with offers, the cheapest that is as large."""
+    if not _bypasses_offers(topology, template):
+        return template
+    return fit_offer(topology, template) or template
+
+
+def label_copy(topology: Topology, machine: Machine, original: str) -> Machine:
+    """Return a new machine with a gap for its price, if that is the original's although its site has offers."""
+    has_price = machine.monthly_cost is not None and is_specified(machine, "monthly-cost")
+    if not (has_price and _bypasses_offers(topology, machine)):
+        return machine
+    return replace(machine, gaps=(*machine.gaps, f"{_COPIED_PRICE_GAP}{original}"))
+
+
+def describe_copied_price(machine: Machine) -> str:
+    """Return the label that `label_copy` gave a machine, such as ``priced like worker-2``; empty if it has none."""
+    return next((gap.partition("; ")[2] for gap in machine.gaps if gap.startswith(_COPIED_PRICE_GAP)), "")
+
+
+def _bypasses_offers(topology: Topology, machine: Machine) -> bool:
+    return not (machine.offer or machine.host) and bool(list_stated_offers(topology, machine.site))
 
 
 def find_offer(topology: Topology, site: str, name: str) -> Offer:
@@ -124,8 +147,16 @@ def find_offer(topology: Topology, site: str, name: str) -> Offer:
     return offers[name]
 
 
-def _copy_servers(topology: Topology, site: str) -> list[Offer]:
-    """Return an offer for each distinct size, price and type among a site's workers, or else its other machines."""
+def list_copies(topology: Topology, site: str) -> tuple[Offer, ...]:
+    """Return an offer for each distinct size, price and type among a site's workers, or else its other machines.
+
+    A copy has `like` set, and no price if its original has none of its own.
+
+    Examples
+    --------
+    >>> [offer.like for offer in list_copies(reference(), "dc-1")]
+    ['worker-1', 'worker-2', 'worker-3']
+    """
     machines = [machine for machine in topology.machines_in(site) if not machine.host]
     workers = [machine for machine in machines if machine.role == "worker"]
     kinds: dict[tuple[Offer, str], Offer] = {}
@@ -142,7 +173,7 @@ def _copy_servers(topology: Topology, site: str) -> list[Offer]:
         )
         named = replace(offer, name=f"like-{machine.name}", like=machine.name)
         kinds.setdefault((offer, machine.instance_type), named)
-    return list(kinds.values())
+    return _sort_by_price(kinds.values())
 
 
 def build_machine(

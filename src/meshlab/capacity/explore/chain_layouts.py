@@ -135,7 +135,7 @@ class ChainOptions:
             if name not in design:  # It has no replica yet, so it stands in for the main workload.
                 workload = replace(workload, name=main.name, machines=main.machines, replicas=main.replicas)
                 design = design.with_component(workload)
-            catalogue = ServerCatalogue(demand, design, last_day, sampler, matches_current=True)
+            catalogue = ServerCatalogue(demand, design, last_day, sampler, for_search=True)
             for server, usd in catalogue.list_priced(workload).items():
                 servers[server._replace(workload=name)] = usd
         return servers
@@ -263,6 +263,8 @@ class ChainOptions:
         text = f"in {machine.place}" if replica.is_bought else f"on {machine.name}"
         if replica.is_bought and machine.offer:
             text += f" ({machine.offer})"
+        elif replica.is_bought and machine.monthly_cost is not None:
+            text += f" (priced like {machine.name})"
         if replica.workload != self.today.chain:
             text += f" with {self._name_clients(replica.workload)}"
         return text

@@ -5,10 +5,10 @@ An offer is a server that can be rented at a site. A `NewReplica` runs on its ma
 
 import math
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import timedelta
-from functools import cached_property
+from functools import cache, cached_property
 
 from meshlab.base.messages.sanitize import join_names
 from meshlab.capacity.cost.hardware import carry_cost, is_bare_metal
@@ -16,6 +16,7 @@ from meshlab.capacity.cost.offers import (
     build_machine,
     find_machine_offer,
     is_hosted_site,
+    list_copies,
     list_offers,
     list_stated_offers,
 )
@@ -33,6 +34,7 @@ from meshlab.capacity.relocation import relocate
 from meshlab.model import Firewall, Machine, Site, Topology, Workload
 from meshlab.model.chains.replicas import get_pod_limit
 from meshlab.model.chains.serving import list_loaded_machines
+from meshlab.model.components.offers import Offer
 from meshlab.model.network.reachability import cannot_join_cluster, describe_obstacle, lacks_route
 from meshlab.model.topology import get_stated_components
 from meshlab.review.table import review
@@ -78,8 +80,11 @@ class ServerCatalogue:
     """Lists the servers for further replicas in `design`, which is the demand's or a variant of it.
 
     A server should hold its replica for `last_day` days. Where none does, one that holds it today is listed.
-    With `matches_current`, it must hold the replica for as long as the chain's own servers do, up to `last_day`.
-    That does not depend on the other offers, so a further offer never displaces a cheaper one.
+    A site with offers gets only those, as in every order.
+
+    The catalogue `for_search` has copies of today's servers beside the offers. Its servers must hold the replica as
+    long as the chain's own do, up to `last_day`. Neither depends on the offers, so an offer only adds candidates.
+
     No new server has fewer cores than the client's minimum, even if today's servers or the pod's limit do.
     """
 
@@ -90,14 +95,15 @@ class ServerCatalogue:
         last_day: int,
         sampler: PriceSampler,
         *,
-        matches_current: bool = False,
+        for_search: bool = False,
     ) -> None:
-        self._matches_current = matches_current
+        self._for_search = for_search
         self._demand = demand
         self._design = design
         self._last_day = last_day
         self._sampler = sampler
         self._requirements = RequirementCalculator(design, demand.day)
+        self._price = cache(self._compute_price)
 
     @cached_property
     def _errors(self) -> set[str]:
@@ -138,7 +144,7 @@ class ServerCatalogue:
 
     def _list_lifetimes(self, workload: Workload) -> list[int]:
         """Return the days for which a new server must hold its replica, starting with the preferred number."""
-        if not self._matches_current:
+        if not self._for_search:
             return [self._last_day, 0]
 
         def is_short(days: int) -> bool:
@@ -158,7 +164,7 @@ class ServerCatalogue:
 
         return any(describe(worker) == describe(self._design.machine(name)) for name in workload.machines)
 
-    def _price(self, replica: NewReplica) -> float:
+    def _compute_price(self, replica: NewReplica) -> float:
         """Return the USD per month that a replica adds to the bill; infinite if that is unknown."""
         [change] = price_changes(self._design, [WorkerChange(replicas=(replica,))], self._sampler)
         return math.inf if change.monthly is None else round(change.monthly)
@@ -169,10 +175,11 @@ class ServerCatalogue:
         One with a higher monthly price is listed too, if it costs less once.
         """
         replicas = [NewReplica(workload.name, m, is_bought=True) for m in self._iter_machines(site, workload)]
-        if not list_stated_offers(self._design, site.name):  # Offers come in the order of their prices.
-            replicas.sort(
-                key=lambda replica: (self._price(replica), replica.machine.cores, replica.machine.memory)
-            )
+        has_only_offers = all(find_machine_offer(self._design, replica.machine) for replica in replicas)
+        if has_only_offers:
+            replicas.sort(key=lambda r: (r.machine.monthly_cost is None, r.machine.monthly_cost))
+        else:  # A copy may have no rent to compare.
+            replicas.sort(key=lambda r: (self._price(r), r.machine.cores, r.machine.memory))
         for days in lifetimes:
             cheapest = []
             lowest_once: dict[object, float] = {}
@@ -197,8 +204,13 @@ class ServerCatalogue:
         physical = [
             machine for machine in loaded if is_bare_metal(machine, design) and machine.role == "worker"
         ]
-        if list_stated_offers(design, site.name) or site.place == "hosted":
-            yield from self._iter_offers(site, workload, next(iter(physical), None))
+        template = next(iter(physical), None)
+        if list_stated_offers(design, site.name):
+            yield from self._iter_offers(list_offers(design, site.name), site, workload, template)
+            if not self._for_search:
+                return
+        if site.place == "hosted":
+            yield from self._iter_offers(list_copies(design, site.name), site, workload, template)
             return
         templates = [machine for machine in loaded if machine.site == site.name]
         if not templates and not site.is_cloud:
@@ -213,9 +225,11 @@ class ServerCatalogue:
         for template in reversed(kinds.values()):
             yield from dict.fromkeys((self._copy(workload, template), self._shrink(workload, template)))
 
-    def _iter_offers(self, site: Site, workload: Workload, template: Machine | None) -> Iterator[Machine]:
+    def _iter_offers(
+        self, offers: Iterable[Offer], site: Site, workload: Workload, template: Machine | None
+    ) -> Iterator[Machine]:
         cores = max(workload.cores, self._get_minimum_cores(workload))
-        for offer in list_offers(self._design, site.name):
+        for offer in offers:
             if offer.cores < cores or offer.memory < workload.memory:
                 continue
             name = offer.like or (template.name if template else f"{site.name}-")

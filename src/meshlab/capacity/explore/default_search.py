@@ -6,7 +6,7 @@ first.
 
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import prod
 
 from meshlab.capacity.explore.designs import (
@@ -24,6 +24,7 @@ from meshlab.capacity.explore.dimensions import (
 from meshlab.capacity.explore.limits import Limits, suggest_dimension
 from meshlab.capacity.explore.measures import TimeLeft
 from meshlab.capacity.explore.worker_change import WorkerChange
+from meshlab.capacity.explore.workers import add_workers
 from meshlab.model import InputError, Topology
 
 MAX_SEARCHED_PODS = 12_000
@@ -52,7 +53,7 @@ def plan_default_search(
     if suggestion := suggest_dimension(topology, time_left, constraints):
         suggested = select_dimensions(topology, [suggestion])
         candidates = suggested | candidates | suggested  # it comes first, and its values win
-    if FIX_DIMENSION in choices:
+    if list(choices) == [FIX_DIMENSION]:
         candidates = {name: values for name, values in candidates.items() if name not in WORKER_DIMENSIONS}
     max_designs = MAX_SEARCHED_PODS // max(1, count_pods(topology))
     omitted = []
@@ -76,7 +77,10 @@ def count_pods(topology: Topology) -> int:
 
 
 def _describe_fix(topology: Topology, fixes: Sequence[WorkerChange]) -> Choices:
-    """Return dimensions of which one combination is the best fix."""
+    """Return dimensions of which one combination is the best fix.
+
+    If the fix orders an offer, another combination adds as many copies of today's workers instead.
+    """
     if not fixes:
         return {}
     best = fixes[0]
@@ -87,7 +91,9 @@ def _describe_fix(topology: Topology, fixes: Sequence[WorkerChange]) -> Choices:
     current = {"worker-size": "1x", "workers": str(len(topology.workers))}
     fixed = {"worker-size": best.size, "workers": str(len(fixed_topology.workers))}
     changes = {name: value for name, value in fixed.items() if value != current[name]}
+    with_copies, _ = add_workers(replace(best, added=()).apply_to_machines(topology), best.added)
     with suppress(InputError):  # the size may not exist for the workers of other pools
-        if changes and apply_worker_choices(topology, changes, fixes) == fixed_topology:
-            return {name: (current[name], value) for name, value in changes.items()}
+        if changes and apply_worker_choices(topology, changes, fixes) == with_copies:
+            choices: Choices = {name: (current[name], value) for name, value in changes.items()}
+            return choices if with_copies == fixed_topology else choices | {FIX_DIMENSION: FIX_VALUES}
     return {FIX_DIMENSION: FIX_VALUES}

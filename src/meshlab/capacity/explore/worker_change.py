@@ -11,7 +11,7 @@ from meshlab.capacity.cost.bill import sample_monthly_total
 from meshlab.capacity.cost.hardware import estimate_purchase, is_bare_metal
 from meshlab.capacity.cost.instance_choices import is_burstable
 from meshlab.capacity.cost.line import is_spot
-from meshlab.capacity.cost.offers import is_rented, sum_setup_fees
+from meshlab.capacity.cost.offers import is_rented, order_like, sum_setup_fees
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore import workers
 from meshlab.capacity.explore.chain_placement import add_server, with_machines
@@ -89,9 +89,9 @@ class WorkerChange:
             topology = topology.with_component(workers.uncordon(topology.machine(name)))
         for size, names in self.resizes:
             topology = workers.with_worker_size(topology, size, names)
-        topology, _ = workers.add_workers(topology, self.added)
+        topology, _ = workers.add_workers(topology, [order_like(topology, m) for m in self.added])
         for workload in dict.fromkeys(workload for workload, _ in self.dedicated):
-            templates = [machine for owner, machine in self.dedicated if owner == workload]
+            templates = [order_like(topology, m) for owner, m in self.dedicated if owner == workload]
             topology, new_names = workers.add_workers(topology, templates)
             topology = topology.with_component(replace(workload, machines=tuple(new_names)))
         uplinks = [upgrade for upgrade in self.upgrades if upgrade.kind == "uplink"]

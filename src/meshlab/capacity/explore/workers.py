@@ -16,7 +16,7 @@ from typing import Any
 
 from meshlab.capacity.cost.hardware import carry_cost
 from meshlab.capacity.cost.instance_choices import get_series
-from meshlab.capacity.cost.offers import fit_offer, list_stated_offers
+from meshlab.capacity.cost.offers import label_copy
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.model import Component, Firewall, InputError, Machine, MachineGroup, Topology, Workload
 from meshlab.model.components import is_specified
@@ -79,10 +79,7 @@ def add_worker(topology: Topology, template: Machine) -> tuple[Topology, str]:
 
 
 def add_workers(topology: Topology, templates: Sequence[Machine]) -> tuple[Topology, list[str]]:
-    """Add a worker for each template, as `add_worker` does. The workers join their template's groups and firewalls.
-
-    At a site with offers, a copy becomes the cheapest offer that is as large.
-    """
+    """Add a worker for each template, as `add_worker` does. The workers join their template's groups and firewalls."""
     if not templates:
         return topology, []
     allocator = _NameAllocator(topology)
@@ -97,8 +94,7 @@ def add_workers(topology: Topology, templates: Sequence[Machine]) -> tuple[Topol
         stem = template.name.rstrip("0123456789") if template.role == "worker" else ""
         worker = copy_as_worker(template, allocator.take_name(stem or "worker-"), topology)
         worker = replace(worker, address=allocator.take_address(template))
-        if not worker.offer and not worker.host and list_stated_offers(topology, worker.site):
-            worker = fit_offer(topology, worker) or worker
+        worker = label_copy(topology, worker, template.name)
         if (host := hosts.get(template.host)) and host.memory:
             if host_memory[host.name] + worker.memory > host.memory:
                 new_hosts.append(replace(host, name=allocator.take_name(host.name.rstrip("0123456789"))))

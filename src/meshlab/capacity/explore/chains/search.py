@@ -419,7 +419,7 @@ def _explain_unusable_sites(topology: Topology, scorer: Scorer, options: ChainOp
     )
     sampler = PriceSampler(ESTIMATE_SAMPLES, 0, topology=topology)
     demand = ClusterDemand(topology, scorer.day)
-    catalogue = ServerCatalogue(demand, topology, scorer.last_day, sampler, matches_current=True)
+    catalogue = ServerCatalogue(demand, topology, scorer.last_day, sampler, for_search=True)
     chain = topology.workload(options.today.chain)
     return {site.name: catalogue.explain_unusable(site, chain) for site in sites if site.name not in usable}
 
