@@ -24,6 +24,7 @@ from meshlab.capacity.cost.line import USER_PRICES_LABEL
 from meshlab.capacity.cost.price_notes import list_bill_notes
 from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
 from meshlab.capacity.explore.measures import is_worse
+from meshlab.capacity.forecast.summary import summarise_capacity
 from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
 from meshlab.capacity.forecast.volume_limits import describe_small_requests
 from meshlab.capacity.progress import Progress
@@ -209,6 +210,7 @@ class DesignCheck(Result):
             if rules := [risk.rule for risk in after.topology.accepted_risks if risk.rule not in accepted]:
                 yield f"Newly accepted risks: {join_truncated(rules, 4)}."
             yield from describe_service_changes(before, after)
+            yield from _describe_new_unknown_sizes(before, after)
             if slower := _list_slower_links(before.topology, after.topology):
                 yield f"Slower links, whose need between machines is unknown: {join_truncated(slower, 4)}."
             for change in list_downtime_changes(before, after):
@@ -329,6 +331,13 @@ class ChangeChecker:
 
 def _evaluate(spec: Topology, day: date, horizon_s: float) -> EvaluatedDesign:
     return EvaluatedDesign(resolve(with_patched_nodes(spec), day), Conditions(horizon_s))
+
+
+def _describe_new_unknown_sizes(before: EvaluatedDesign, after: EvaluatedDesign) -> list[str]:
+    """Say which inputs the added machines lack. One that an existing machine loses is a problem instead."""
+    checked = {(fit.machine, fit.resource) for fit in before.fits}
+    added = (fit for fit in after.fits if (fit.machine, fit.resource) not in checked)
+    return [f"Capacity is unknown for {text}." for text in summarise_capacity(added, ()).unknown]
 
 
 def _list_slower_links(before: Topology, after: Topology) -> list[str]:

@@ -207,9 +207,9 @@ def assess_certainty(
     runner_up = max(defeats, key=lambda name: defeats[name]) if any(defeats.values()) else ""
     certainty = Certainty(float(wins.mean()), float(gains.mean()), len(rivals), runner_up)
     if certainty.wins < SETTLED:
-        return _add_measurement(certainty, wins, sampler.inputs.measurable)
+        return add_measurement(certainty, wins, sampler.inputs.measurable)
     if claims_gain(recommended, today) and certainty.gains < SETTLED:
-        return _add_measurement(certainty, gains, sampler.inputs.measurable)
+        return add_measurement(certainty, gains, sampler.inputs.measurable)
     return certainty
 
 
@@ -234,7 +234,7 @@ def _is_as_good(design: Figures, winner: Figures) -> bool:
     return design.keeps_promise and is_as_reliable and design.total_usd <= winner.total_usd * (1 + MATERIAL)
 
 
-def _add_measurement(
+def add_measurement(
     certainty: Certainty, successes: NDArray[np.bool_], inputs: Mapping[Measurement, Draws]
 ) -> Certainty:
     """Name the input whose lowest and highest thirds differ most in their share of successes, if one matters."""

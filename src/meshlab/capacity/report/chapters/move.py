@@ -9,19 +9,24 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import NamedTuple
 
+import numpy as np
+
 from meshlab.capacity.cost.hardware import estimate_purchase
 from meshlab.capacity.cost.offers import sum_setup_fees
 from meshlab.capacity.evaluated_design import EvaluatedDesign
 from meshlab.capacity.examples import list_example_notes
 from meshlab.capacity.explore.measures import is_worse
 from meshlab.capacity.explore.moving.move import Move
+from meshlab.capacity.explore.scoring.choice import DRAWS, MATERIAL, SETTLED, Certainty, add_measurement
 from meshlab.capacity.explore.scoring.scores import is_slower
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import build_row
 from meshlab.capacity.report.document import Basis, Block, ItemList, Line, Section, Sentence, Table, numbered
+from meshlab.capacity.report.promises import list_promises
 from meshlab.capacity.service_changes import list_request_changes, pair_chains
 from meshlab.review.blockers import describe_blockers, describe_coming_fork
+from meshlab.simulate.availability.uncertain_inputs import Draws, InputSampler
 from meshlab.simulate.paths.hops import format_failed_share
 
 
@@ -235,6 +240,8 @@ def _iter_notes(decision: Decision) -> Iterator[str]:
     if not _describe_urgency(decision):
         yield f"Without the move: {decision.today.headroom.first_limit.answer}"
     yield f"After the move: {chosen.headroom.first_limit.answer}"
+    yield from _iter_promise_note(chosen.upgraded)
+    yield from _iter_measurement_note(decision.today.upgraded, chosen.upgraded)
     if estimate_purchase(move.today, move.chosen, move.sampler) > sum_setup_fees(move.today, move.chosen):
         yield "The one-off cost buys hardware. The bills also depreciate it, so do not add the two"
     if any(stage.transition.vacated for stage in move.stages):
@@ -242,3 +249,36 @@ def _iter_notes(decision: Decision) -> Iterator[str]:
     if chosen.cost.missing:
         items = [item.partition(":")[0] for item in chosen.cost.missing]
         yield f"The bills leave out what has no price: {formatting.join_names(items)}"
+
+
+def _iter_promise_note(chosen: EvaluatedDesign) -> Iterator[str]:
+    """Yield the monthly uptime that each chain can promise to all its groups of users."""
+    lowest: dict[str, float] = {}
+    for promise in list_promises(chosen.table, chosen.services):
+        if promise.failed_fraction is not None:
+            lowest[promise.chain] = min(promise.objective or 0.0, lowest.get(promise.chain, 1.0))
+    uptimes = [f"{chain} {100 * share:g} %" if share else f"{chain} none" for chain, share in lowest.items()]
+    if uptimes:
+        yield f"The monthly uptime that every region can then be promised in 19 of 20 months: {', '.join(uptimes)}"
+
+
+def _iter_measurement_note(today: EvaluatedDesign, chosen: EvaluatedDesign) -> Iterator[str]:
+    """Yield what to measure, if the uncertain inputs leave it open whether fewer requests fail."""
+    if not is_worse(today.failed_request_fraction, chosen.failed_request_fraction):
+        return
+    inputs = InputSampler(DRAWS, chosen.conditions.seed)
+    gains = _sample_failed(chosen, inputs) * (1 + MATERIAL) < _sample_failed(today, inputs)
+    if (share := float(gains.mean())) >= SETTLED:
+        return
+    text = f"Clearly fewer requests fail in only {share:.0%} of the draws of the uncertain inputs"
+    certainty = add_measurement(Certainty(wins=1.0, gains=share, rival_count=0), gains, inputs.measurable)
+    if certainty.measurement:
+        text += f", which depends most on {certainty.measurement}. {certainty.advice}"
+    yield text
+
+
+def _sample_failed(design: EvaluatedDesign, inputs: InputSampler) -> Draws:
+    """Return the design's `failed_request_fraction` in each draw."""
+    shares = [inputs.sample_chain(design.topology, name, year) for name, year in design.requests.items()]
+    rates = [year.rate for year in design.requests.values()]
+    return np.asarray(np.average(shares, axis=0, weights=rates if all(rates) else None))
