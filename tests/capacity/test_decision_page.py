@@ -11,7 +11,7 @@ import pytest
 import meshlab
 from meshlab.api.orders import format_order_frame
 from meshlab.capacity.explore.worker_change import WorkerChange
-from meshlab.capacity.purchasing.ledger import build_ledger
+from meshlab.capacity.purchasing.bill_steps import list_bill_steps
 from meshlab.capacity.purchasing.schedule import Order, Schedule
 from meshlab.capacity.report import Answers, capacity_plan, compute_answers, html, markdown
 from meshlab.capacity.report.document import Table, to_plain_text
@@ -104,7 +104,7 @@ def test_a_shortage_is_a_risk_only_if_its_order_is_late(doubled: Answers) -> Non
     ids=["the most urgent stays", "equal orders share a row", "an unknown price stays unknown"],
 )
 def test_orders_are_listed_by_date(prices: tuple[float | None, ...], expected: list[int | None]) -> None:
-    _, *steps, after = build_ledger(make_schedule(*prices), 4)
+    _, *steps, after = list_bill_steps(make_schedule(*prices), 4)
     assert [step.usd_per_month for step in steps] == expected
     assert after.is_lower_bound == (None in prices)
 
@@ -121,7 +121,7 @@ def test_the_bill_is_the_machines_and_the_rent(replicas: int, steps: list[int]) 
 
 
 def test_an_order_of_replicas_explains_its_purpose_and_its_price(doubled: Answers) -> None:
-    entry = capacity_plan(doubled).summary.ledger[1]
+    entry = capacity_plan(doubled).summary.bill_steps[1]
     [order] = entry.orders
     rent = sum(machine.monthly_cost for machine in order.change.new_workers)
     assert rent + order.extra_usd_per_month == pytest.approx(order.change.monthly)

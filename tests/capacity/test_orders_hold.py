@@ -41,12 +41,12 @@ def list_failing(design, days, levels):
 def test_each_order_comes_in_time_and_no_level_drops(seed):
     design = generate_design(seed)
     sizing, schedule = plan(design)
-    for obstacle in sizing.obstacles:
-        assert obstacle.row.bottleneck.resource is Resource.TIMEOUT
-        assert "`request-timeout`" in obstacle.describe(today())
-        design = design.update(obstacle.row.service, request_timeout="10s")
+    for blocker in sizing.blockers:
+        assert blocker.row.bottleneck.resource is Resource.TIMEOUT
+        assert "`request-timeout`" in blocker.describe(today())
+        design = design.update(blocker.row.service, request_timeout="10s")
         sizing, schedule = plan(design)
-    assert not sizing.obstacles
+    assert not sizing.blockers
     table = get_loss_table(resolve(design))
     levels = {chain: table.find_kept_level(chain) for chain in table.services}
     ordered, applied_on = design, today()
@@ -130,7 +130,7 @@ def test_where_no_order_helps_the_title_says_what_does(pair, keys, setting):
 def test_a_chain_that_cannot_survive_its_site_still_gets_the_replica_for_a_machine(pair):
     sizing, _ = plan(pair.update("ethereum", survives="site", requests_per_second=3000))
     assert len(sizing.fix.replicas) == 1
-    assert [obstacle.row.loss.level for obstacle in sizing.obstacles] == [Level.SITE]
+    assert [blocker.row.loss.level for blocker in sizing.blockers] == [Level.SITE]
     assert "except for the requests to ethereum" in sizing.goal
 
 

@@ -8,7 +8,7 @@ from datetime import date, timedelta
 import pytest
 
 import meshlab
-from meshlab.capacity.report.harms import Cause, list_harms
+from meshlab.capacity.report.failure_causes import Cause, list_impacts
 from meshlab.capacity.report.promises import MAX_MISS_PROBABILITY, OBJECTIVES, list_promises
 from meshlab.model.resolved_design import resolve
 from meshlab.simulate.availability import availability
@@ -37,26 +37,26 @@ def add_fork(cluster, days: int):
     return cluster.update(cluster.name, forks=[fork | {"date": str(DAY + timedelta(days))}])
 
 
-def find_harms(cluster):
+def find_impacts(cluster):
     services = availability(cluster.topology, samples=1)
-    return list_harms(cluster.topology, DAY, services, estimate_yearly_requests(cluster.topology, services))
+    return list_impacts(cluster.topology, DAY, services, estimate_yearly_requests(cluster.topology, services))
 
 
 def test_the_busier_chain_has_the_worst_risk() -> None:
-    assert find_harms(build(solana=1000, ethereum=1000))[0].cause == Cause("halt", "solana")
-    assert find_harms(build(solana=10, ethereum=1000))[0].cause == Cause("client", "ethereum")
+    assert find_impacts(build(solana=1000, ethereum=1000))[0].cause == Cause("halt", "solana")
+    assert find_impacts(build(solana=10, ethereum=1000))[0].cause == Cause("client", "ethereum")
 
 
-def test_the_harms_of_a_chain_add_up_to_its_failed_requests() -> None:
+def test_the_impacts_of_a_chain_add_up_to_its_failed_requests() -> None:
     cluster = build(solana=100, ethereum=5000)
-    shares = [harm.shares.get("ethereum", 0.0) for harm in find_harms(cluster)]
+    shares = [impact.shares.get("ethereum", 0.0) for impact in find_impacts(cluster)]
     expected = cluster.availability().to_frame().loc["ethereum", "failed_request_fraction"]
     assert sum(shares) == pytest.approx(expected, rel=0.005)
 
 
 @pytest.mark.parametrize(("days", "share"), [(-20, 1.0), (73, 0.8)])
 def test_a_missed_fork_fails_the_rest_of_the_year(days: int, share: float) -> None:
-    worst = find_harms(add_fork(build(), days))[0]
+    worst = find_impacts(add_fork(build(), days))[0]
     assert worst.cause.kind == "fork"
     assert worst.shares == pytest.approx({"ethereum": share}, rel=0.001)
 

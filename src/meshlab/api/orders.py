@@ -10,7 +10,7 @@ from meshlab.api.result import SHOWN, build_frame
 if TYPE_CHECKING:
     import pandas as pd
 
-    from meshlab.capacity.purchasing.ledger import LedgerEntry
+    from meshlab.capacity.purchasing.bill_steps import BillStep
     from meshlab.capacity.purchasing.schedule import Order, Schedule
 
 _MAX_SHOWN_ORDERS = 6
@@ -73,10 +73,10 @@ def _format_hardware(order: Order) -> str:
     return f"{order.purchase_usd:,.0f}" if order.purchase_usd else "none"
 
 
-def build_ledger_frame(ledger: Sequence[LedgerEntry]) -> pd.DataFrame:
+def build_bill_step_frame(bill_steps: Sequence[BillStep]) -> pd.DataFrame:
     """Return one row per entry. An entry of several orders has their earliest dates."""
     rows = []
-    for entry in ledger:
+    for entry in bill_steps:
         dated = entry.orders if entry.kind == "orders" else ()
         order_by = min((order.order_by for order in dated), default=None)
         needed_by = min((order.needed_by for order in dated), default=None)

@@ -4,7 +4,7 @@ The base is the design `before` the change. Each question has a `_describe_` fun
 a `_check_` function, which yields the problems. Subjects such as disks and services are compared one by one, so that
 neither an old problem nor an improvement hides a new problem.
 
-A chain that lacks a past hard fork cannot get worse, so a change is also judged with upgraded clients.
+A chain that lacks a past hard fork cannot get worse, so a change is also evaluated with upgraded clients.
 """
 
 import math
@@ -40,7 +40,7 @@ from meshlab.simulate.verdict.losses import Level
 from meshlab.simulate.verdict.row import Status
 
 _RULES_FOR_SERVING_CHAINS = ("chain-load-margin", "chain-proxy-limit", "single-uplink")
-"""These ask what else stops a chain, so they can be silent on one that fails already."""
+"""These ask what else stops a chain, so they may report nothing for one that fails already."""
 
 
 @dataclass(frozen=True)
@@ -368,7 +368,7 @@ def _check_downtime_inputs(before: EvaluatedDesign, after: EvaluatedDesign) -> I
 
 
 def _answer_requests(before: EvaluatedDesign | None, after: EvaluatedDesign) -> Answer:
-    """Answer for the requests that fail with nothing down, which no base excuses, and for those of a year."""
+    """Answer for the requests that fail with nothing down, whatever the base, and for those of a year."""
     usual = {row.service: describe_row(row) for row in after.usual_failures}
     changes = _list_changes(list_request_changes, before, after) if before else []
     if before is None or not changes:
@@ -423,7 +423,7 @@ def _describe_most_affected(
     if change.after > change.before and old_text != new_text and not change.is_regression:
         is_within_share = change.after <= (1 + TOLERANCE) * change.before
         tolerance = f"within {100 * TOLERANCE:g} %" if is_within_share else "under 1 min/year more"
-        new_text += f" ({change.excuse or tolerance})"
+        new_text += f" ({change.exemption or tolerance})"
     return old_text, new_text
 
 

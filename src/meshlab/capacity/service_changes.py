@@ -24,7 +24,7 @@ class ServiceChange:
     ----------
     old_name
         Its name in the base.
-    excuse
+    exemption
         Why an increase is no regression although it exceeds the tolerance.
     """
 
@@ -32,7 +32,7 @@ class ServiceChange:
     old_name: str
     before: float
     after: float
-    excuse: str = ""
+    exemption: str = ""
 
     @property
     def is_worse(self) -> bool:
@@ -44,7 +44,7 @@ class ServiceChange:
 
     @property
     def is_regression(self) -> bool:
-        return self.is_worse and not self.excuse
+        return self.is_worse and not self.exemption
 
     @property
     def relative_size(self) -> float:
@@ -59,8 +59,8 @@ def list_downtime_changes(before: EvaluatedDesign, after: EvaluatedDesign) -> li
         old_name = find_old_name(name, before, after)
         if old_name and not before.services[old_name].unknown:
             shares = (before.services[old_name].unavailability, after.services[name].unavailability)
-            changes.append(_excuse_new_parts(ServiceChange(name, old_name, *shares), before, after))
-    return _excuse_internal_services(changes, before, after)
+            changes.append(_exempt_new_parts(ServiceChange(name, old_name, *shares), before, after))
+    return _exempt_internal_services(changes, before, after)
 
 
 def list_request_changes(before: EvaluatedDesign, after: EvaluatedDesign) -> list[ServiceChange]:
@@ -71,14 +71,14 @@ def list_request_changes(before: EvaluatedDesign, after: EvaluatedDesign) -> lis
         old_share, new_share = (year.failed_fraction if year else math.nan for year in years)
         if not math.isnan(old_share + new_share):
             change = ServiceChange(new.main.name, old.main.name, old_share, new_share)
-            changes.append(_excuse_new_parts(change, before, after))
+            changes.append(_exempt_new_parts(change, before, after))
     return changes
 
 
-def _excuse_new_parts(
+def _exempt_new_parts(
     change: ServiceChange, before: EvaluatedDesign, after: EvaluatedDesign
 ) -> ServiceChange:
-    """Excuse the outages of DNS if a chain gets its first outside users, and those of its first proxy."""
+    """Exempt the outages of DNS if a chain gets its first outside users, and those of its first proxy."""
     old, new = before.services[change.old_name], after.services[change.name]
     shares = {
         "DNS": 0.0 if old.dns_unavailability else new.dns_unavailability,
@@ -86,28 +86,28 @@ def _excuse_new_parts(
     }
     if not change.is_worse or is_worse(change.after - sum(shares.values()), change.before):
         return change
-    return replace(change, excuse=f"it newly needs {join_names(part for part in shares if shares[part])}")
+    return replace(change, exemption=f"it newly needs {join_names(part for part in shares if shares[part])}")
 
 
-def _excuse_internal_services(
+def _exempt_internal_services(
     changes: list[ServiceChange], before: EvaluatedDesign, after: EvaluatedDesign
 ) -> list[ServiceChange]:
-    """Excuse etcd, the API, the mesh and Omni if a workload gains at least as much as they lose."""
+    """Exempt etcd, the API, the mesh and Omni if a workload gains at least as much as they lose."""
     internal = _list_internal_services(after.topology)
     workloads = (c for c in changes if c.name not in internal and not after.services[c.name].unknown)
     gain = max((change.before - change.after for change in workloads), default=0.0)
     old_sites, new_sites = ({m.site for m in design.topology.machines} for design in (before, after))
     meshes = [service.name for service in after.topology.services if service.role == "mesh"]
 
-    def excuse(change: ServiceChange) -> ServiceChange:
+    def exempt(change: ServiceChange) -> ServiceChange:
         if change.name not in internal or not change.is_worse:
             return change
         if change.name in meshes and new_sites > old_sites:
-            return replace(change, excuse="it connects more sites")
+            return replace(change, exemption="it connects more sites")
         is_outweighed = change.after - change.before <= gain
-        return replace(change, excuse="a workload gains more") if is_outweighed else change
+        return replace(change, exemption="a workload gains more") if is_outweighed else change
 
-    return list(map(excuse, changes))
+    return list(map(exempt, changes))
 
 
 def _list_internal_services(topology: Topology) -> set[str]:

@@ -1,8 +1,4 @@
-"""The result of `Cluster.advise`: how to recover Raft groups (etcd, Vault) and workloads from a failure.
-
-The base class `Result` displays the title, the table of `_display_frame` and the notes. It collapses ("folds") the rows
-for which `_fold_rows` gives a noun to count them by.
-"""
+"""The result of `Cluster.advise`: how to recover Raft groups (etcd, Vault) and workloads from a failure."""
 
 from __future__ import annotations
 

@@ -2,10 +2,6 @@
 
 A blockchain client that has missed a hard fork is always down. Its result then has an `upgraded` twin, with the
 figures that apply once the client is upgraded.
-
-The base class `Result` displays `_answer` as the title (after any warning of `_describe_caveat`), the table of
-`_display_frame` and the notes. It collapses ("folds") the rows for which `_fold_rows` gives a noun to count them by.
-``--verbose`` adds `_detail_frames`.
 """
 
 from __future__ import annotations

@@ -4,9 +4,6 @@ A cluster has "N+1" capacity while every chain survives the losses of its level,
 loss of any one node, host, zone or site. A "fit" compares what a machine needs of one resource with what it has. A
 "runout" gives the days until a growing resource is exhausted. The "headroom" says until when N+1 capacity lasts, the
 "sizing" finds the change that extends it for each node pool, and the "schedule" turns those changes into dated orders.
-
-The base class `Result` displays the title, the table of `_display_frame` and the notes. It collapses ("folds") the rows
-for which `_fold_rows` gives a noun to count them by. ``--verbose`` adds `_detail_frames`.
 """
 
 from __future__ import annotations

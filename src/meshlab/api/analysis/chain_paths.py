@@ -1,8 +1,4 @@
-"""What lies between a chain and its users: what it depends on, the cut that isolates it, and its latency.
-
-The base class `Result` displays `_answer` as the title (after any warning of `_describe_caveat`), the table of
-`_display_frame` and the notes.
-"""
+"""What lies between a chain and its users: what it depends on, the cut that isolates it, and its latency."""
 
 from __future__ import annotations
 

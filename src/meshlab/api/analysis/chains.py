@@ -1,8 +1,4 @@
-"""The result of `Cluster.chains`: one row for each blockchain workload.
-
-The base class `Result` displays `_answer` as the title (after any warning of `_describe_caveat`), the table of
-`_display_frame` and the notes. It collapses ("folds") the rows for which `_fold_rows` gives a noun to count them by.
-"""
+"""The result of `Cluster.chains`: one row for each blockchain workload."""
 
 from __future__ import annotations
 

@@ -91,8 +91,8 @@ class DesignCheck(Result):
         self._change = predict_change(base, topology)
         of_change = _answer_plan(self._change, base)
         if unknown_versions:
-            doubt = f"any upgrade is unknown, because the base has no `versions.{unknown_versions[0]}`"
-            of_change = replace(of_change, after=f"{of_change.after}; {doubt}")
+            caveat = f"any upgrade is unknown, because the base has no `versions.{unknown_versions[0]}`"
+            of_change = replace(of_change, after=f"{of_change.after}; {caveat}")
         of_spec = _list_old_refusals(self._change, topology)
         self._plan_answer = replace(of_change, problems=(*of_change.problems, *of_spec))
         self._is_unplannable = bool(of_spec) and not of_change.problems
@@ -214,8 +214,8 @@ class DesignCheck(Result):
             if slower := _list_slower_links(before.topology, after.topology):
                 yield f"Slower links, whose need between machines is unknown: {join_truncated(slower, 4)}."
             for change in list_downtime_changes(before, after):
-                if change.excuse:
-                    yield f"Allowed, because {change.excuse}: {describe_downtime_change(change)}."
+                if change.exemption:
+                    yield f"Allowed, because {change.exemption}: {describe_downtime_change(change)}."
         if unavailable := [name for name in after.n_plus_one.unavailable if name not in after.table.services]:
             yield f"Regardless of N+1 capacity, a single loss takes down {join_truncated(unavailable, 4)}."
         yield from describe_small_requests(after.topology, after.resolved.day)

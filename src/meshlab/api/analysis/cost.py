@@ -1,8 +1,4 @@
-"""The monthly bill (`Cluster.cost`).
-
-The base class `Result` displays the title, the table of `_display_frame` and the notes. It collapses ("folds") the rows
-for which `_fold_rows` gives a noun to count them by.
-"""
+"""The monthly bill (`Cluster.cost`)."""
 
 from __future__ import annotations
 
@@ -25,6 +21,7 @@ from meshlab.api.result import (
     reword_note,
 )
 from meshlab.base.errors import LiveError
+from meshlab.base.messages.sanitize import format_count
 from meshlab.capacity.cost import CostItem, monthly_cost
 from meshlab.capacity.cost.allocation import allocate_bill
 from meshlab.capacity.cost.bill import iter_bill_lines
@@ -211,10 +208,12 @@ class Cost(Result):
         if total.high - total.low > 0.05 * total.mid:
             title += f" ({total.low:,.0f} to {total.high:,.0f})"
         if count := len(self._total.missing):
-            title += f", plus {formatting.counted(count, 'item')} without a price"
+            title += f", plus {format_count(count, 'item')} without a price"
         if self._invoices:
             count = sum(bool(invoice.advice) for invoice in self._invoices)
-            title += f". Its invoices differ from that in {count} of {formatting.counted(len(self._invoices), 'item')}"
+            title += (
+                f". Its invoices differ from that in {count} of {format_count(len(self._invoices), 'item')}"
+            )
         return title
 
     @property
@@ -295,14 +294,14 @@ class Cost(Result):
 
     def _fold_rows(self, frame: pd.DataFrame) -> Sequence[str]:
         """Show what has no price, and the largest amounts."""
-        room = _MAX_SHOWN_SHARES if self._shares else _MAX_SHOWN_ITEMS
+        rows_left = _MAX_SHOWN_SHARES if self._shares else _MAX_SHOWN_ITEMS
         nouns = []
         for usd in self._list_amounts():
             if usd is None:
                 nouns.append(SHOWN)
-            elif room and usd >= _SMALLEST_SHOWN_USD:
+            elif rows_left and usd >= _SMALLEST_SHOWN_USD:
                 nouns.append(SHOWN)
-                room -= 1
+                rows_left -= 1
             else:
                 nouns.append("smaller item")
         return nouns

@@ -2,10 +2,6 @@
 
 The "frontier" is the Pareto front of the bill, failed requests and p99 latency. A "step" is a design that differs from
 the current one (`today`) by a single change. The "featured" design is the recommended one, or else the closest.
-
-The base class `Result` displays `_answer` as the title (after any warning of `_describe_caveat`), the table of
-`_display_frame` and the notes. It collapses ("folds") the rows for which `_fold_rows` gives a noun to count them by.
-``--verbose`` adds `_detail_frames`.
 """
 
 from __future__ import annotations

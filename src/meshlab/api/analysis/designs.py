@@ -1,10 +1,6 @@
 """The results of `Cluster.size_workers` and `Cluster.sweep`, which compare cluster designs.
 
 A cluster has "N+1" capacity while its workloads still fit after the loss of any one node, host or zone.
-
-The base class `Result` displays `_answer` as the title (after any warning of `_describe_caveat`), the table of
-`_display_frame` and the notes. It collapses ("folds") the rows for which `_fold_rows` gives a noun to count them by.
-``--verbose`` adds `_detail_frames`.
 """
 
 from __future__ import annotations

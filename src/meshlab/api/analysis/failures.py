@@ -1,8 +1,4 @@
-"""The steady state of a cluster after a failure (`Cluster.fail`).
-
-The base class `Result` displays `_answer` as the title (after any warning of `_describe_caveat`), the table of
-`_display_frame` and the notes. It collapses ("folds") the rows for which `_fold_rows` gives a noun to count them by.
-"""
+"""The steady state of a cluster after a failure (`Cluster.fail`)."""
 
 from __future__ import annotations
 

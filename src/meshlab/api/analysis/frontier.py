@@ -94,7 +94,7 @@ def find_most_changed_service(design: ScoredDesign, today: ScoredDesign) -> str:
 
 @dataclass(frozen=True)
 class DesignTables:
-    """The tables of one search. The `measurer` supplies the figures that the search did not need to judge."""
+    """The tables of one search. The `measurer` supplies the figures that the search did not need."""
 
     search: Exploration
     measurer: DesignMeasurer
@@ -118,7 +118,7 @@ class DesignTables:
         return self.get_verdict(design)
 
     def find_worst_service(self, design: ScoredDesign) -> tuple[str, float]:
-        """Return the judged chain or service whose downtime stands for a design, and its minutes per year."""
+        """Return the evaluated chain or service whose downtime stands for a design, and its minutes per year."""
         scorer = self.search.scorer
         chains = scorer.measure_downtimes(scorer.prepare(design.topology), list(design.chains))
         downtimes = chains or design.downtimes

@@ -2,9 +2,6 @@
 
 A `Request` is the name of a kind of request or of a workload, or a pair of endpoints for a round trip. In a `Latency`,
 ``failing`` is the share of requests that fail, and ``most`` is the highest rate per second that the path sustains.
-
-The base class `Result` displays `_answer` as the title (after any warning of `_describe_caveat`), the table of
-`_display_frame` and the notes.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""The result of `Cluster.availability` with an objective: how often each service would miss it in a month.
-
-The base class `Result` displays `_answer` as the title, the table of `_display_frame` and the notes. ``--verbose`` adds
-`_detail_frames`.
-"""
+"""The result of `Cluster.availability` with an objective: how often each service would miss it in a month."""
 
 from __future__ import annotations
 

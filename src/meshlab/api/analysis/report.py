@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from meshlab.api import arguments
 from meshlab.api.analysis.path import build_decision
 from meshlab.api.comparison import DesignComparison, compare
-from meshlab.api.orders import build_ledger_frame
+from meshlab.api.orders import build_bill_step_frame
 from meshlab.api.result import Result, Table, build_frame, fits_repr
 from meshlab.base.environment.manual import resolve_references
 from meshlab.base.messages.warning_note import WarningNote
@@ -181,7 +181,7 @@ class CapacityReport(Result):
 
         Minor orders share one row. ``purchase_usd`` is NaN where nothing with a known price is bought.
         """
-        return build_ledger_frame(self._report.summary.ledger)
+        return build_bill_step_frame(self._report.summary.bill_steps)
 
     def costs(self) -> pd.DataFrame:
         """Return the priced part of today's bill: chains, other workloads, shared costs and their ``total``."""

@@ -1,9 +1,6 @@
 """The result of `Cluster.review`: known pitfalls found in a cluster design or in a planned upgrade.
 
 A finding is an error, a warning or information. It is "accepted" if the spec lists its rule under `accepted-risks`.
-
-The base class `Result` displays the title, the table of `_display_frame` and the notes. It collapses ("folds") the rows
-for which `_fold_rows` gives a noun to count them by.
 """
 
 from __future__ import annotations

@@ -1,9 +1,6 @@
-"""The results of `Cluster.rightsize` (pod requests that match use) and `Cluster.headroom` (room for replicas).
+"""The results of `Cluster.rightsize` (pod requests that match use) and `Cluster.headroom` (how many more replicas fit).
 
 "N+1" capacity means that the pods still fit after the loss of any one node, host or zone.
-
-The base class `Result` displays the title, the table of `_display_frame` and the notes. ``--verbose`` adds
-`_detail_frames`.
 """
 
 from __future__ import annotations
@@ -236,29 +233,33 @@ def _describe_placement(chain: str, accepted: Sequence[str], rejected: Mapping[s
         yield f"`check` rejects a replica of {chain} on {format_name_list(rejected)}. On the first: {reason}."
 
 
-class _Room(NamedTuple):
+class _SpareReplicas(NamedTuple):
     """How many more replicas of a workload fit."""
 
     total: int
     with_n_plus_one: int
 
 
-def _describe_least_room(rooms: Mapping[str, _Room], tied: Sequence[str], is_upper_bound: bool) -> str:
-    """Name the workload with the least room. Those `tied` to one node cannot scale, so they count only if all are."""
-    scalable = [name for name in rooms if name not in tied]
-    tightest = min(scalable or rooms, key=lambda name: (rooms[name].with_n_plus_one, rooms[name].total, name))
-    total, with_n_plus_one = rooms[tightest]
+def _describe_tightest(
+    spares: Mapping[str, _SpareReplicas], tied: Sequence[str], is_upper_bound: bool
+) -> str:
+    """Name the workload with the least headroom. Those `tied` to one node cannot scale, so count only if all are."""
+    scalable = [name for name in spares if name not in tied]
+    tightest = min(
+        scalable or spares, key=lambda name: (spares[name].with_n_plus_one, spares[name].total, name)
+    )
+    total, with_n_plus_one = spares[tightest]
     replicas = f"{'at most ' if is_upper_bound else ''}{format_count(total, 'more replica')}"
     title = (
         f"{tightest} has room for {replicas}, or for {with_n_plus_one} if the cluster must keep N+1 capacity"
     )
-    if len(rooms) > 1:
+    if len(spares) > 1:
         title += f". No workload{' that can scale' if tied else ''} has less room"
     return title
 
 
 def _describe_spare_requests(design: ResolvedDesign, names: Collection[str]) -> list[str]:
-    """Say how many more requests each of the named chains can take with N+1, those with the least room first."""
+    """Say how many more requests each of the named chains can take with N+1, those with the least headroom first."""
     table = get_loss_table(design)
     sentences: list[tuple[float, str]] = []
     for finding in table.judge_all():
@@ -269,8 +270,8 @@ def _describe_spare_requests(design: ResolvedDesign, names: Collection[str]) -> 
         elif finding.holds and (max_rate := find_max_rate(design, finding.service)):
             rate = finding.rows[0].chain.rate
             spare = max(max_rate - rate, 0.0)
-            room = f"{spare:,.0f} more requests per second than its peak of {rate:,.0f}"
-            text = f"{describe_finding(finding)} with up to {room}"
+            extra = f"{spare:,.0f} more requests per second than its peak of {rate:,.0f}"
+            text = f"{describe_finding(finding)} with up to {extra}"
             sentences.append((spare / max_rate, text))
     return [text for _, text in sorted(sentences)]
 
@@ -292,31 +293,31 @@ class ReplicaHeadroom(Table):
         self._caveat = describe_unknown_storage(topology, names)
         demand = ClusterDemand(topology, day)
         checker = ChangeChecker(topology, day, arguments.parse_horizon("24mo"))
-        rooms: dict[str, _Room | None] = {}  # None if the sizes of the nodes are unknown
+        spares: dict[str, _SpareReplicas | None] = {}  # None if the sizes of the nodes are unknown
         placements: list[str] = []
         with NotebookProgressBar("Adding replicas") as bar:
             for name in names:
-                (progress or bar.update)(len(rooms), len(names), name)
+                (progress or bar.update)(len(spares), len(names), name)
                 counts = count_spare_replicas(demand, name)
-                room = _Room(*counts) if counts else None
+                spare = _SpareReplicas(*counts) if counts else None
                 workload = topology.workload(name)
-                if room and workload.is_blockchain and workload.machines:
+                if spare and workload.is_blockchain and workload.machines:
                     # A chain's replica counts only on a machine where `check` would accept it.
                     accepted, rejected = place_chain_replicas(
-                        demand, workload, room.total, checker.list_problems
+                        demand, workload, spare.total, checker.list_problems
                     )
-                    room = _Room(
-                        total=len(accepted), with_n_plus_one=min(len(accepted), room.with_n_plus_one)
+                    spare = _SpareReplicas(
+                        total=len(accepted), with_n_plus_one=min(len(accepted), spare.with_n_plus_one)
                     )
                     placements += _describe_placement(name, accepted, rejected)
-                rooms[name] = room
+                spares[name] = spare
         scope = resolve(topology).coverage
         tied = [name for name in names if has_single_node_claim(topology.workload(name))]
         answers = _describe_spare_requests(
             demand.resolved, names or [workload.name for workload in topology.workloads]
         )
-        if known := {name: room for name, room in rooms.items() if room}:
-            answers.append(_describe_least_room(known, tied, is_upper_bound=bool(scope.missing)))
+        if known := {name: spare for name, spare in spares.items() if spare}:
+            answers.append(_describe_tightest(known, tied, is_upper_bound=bool(scope.missing)))
         elif names:
             answers.append("The headroom is unknown: the spec lacks the sizes of the nodes")
         elif not answers:
@@ -340,7 +341,7 @@ class ReplicaHeadroom(Table):
             notes.append(
                 f"Nodes that an autoscaler would add to {format_name_list(demand.autoscalers)} are not counted."
             )
-        rows = ((name, *(room or (None, None))) for name, room in rooms.items())
+        rows = ((name, *(spare or (None, None))) for name, spare in spares.items())
         super().__init__(
             title,
             build_frame(rows, {"workload": str, "replicas": "Int64", "replicas_n_plus_one": "Int64"}),
@@ -348,7 +349,7 @@ class ReplicaHeadroom(Table):
         )
 
     def _display_frame(self) -> pd.DataFrame:
-        """Show the workloads with the least room first."""
+        """Show the workloads with the least headroom first."""
         frame = self.to_frame().sort_values("replicas_n_plus_one", kind="stable", na_position="first")
         return frame.astype("string").fillna("unknown").set_axis(["more replicas", "keeping N+1"], axis=1)
 

@@ -80,10 +80,10 @@ class SearchWording:
                 f"etcd loses quorum if {sites} fails" if sites else "etcd survives the loss of any site"
             )
         weak = [chain for chain, score in design.chains.items() if score.n_plus_one is Status.FAILS]
-        if mended := [
+        if repaired := [
             c for c, score in design.chains.items() if _gains_n_plus_one(score, search.today.chains[c])
         ]:
-            sentences.append(f"It gives {format_name_list(mended)} N+1 capacity")
+            sentences.append(f"It gives {format_name_list(repaired)} N+1 capacity")
         if weak and search.recommended:
             sentences.append(f"It lacks N+1 capacity for {format_name_list(weak)}")
         if resolve(search.today.topology).coverage.missing:
@@ -188,8 +188,8 @@ class SearchWording:
         else:
             yield WarningNote(f"{text}. No load test, timed sync or repair time would settle that.")
         if certainty.runner_up and is_unsettled:
-            rival = self._search.designs[certainty.runner_up]
-            yield f"It loses most often to {rival.name}: {'; '.join(rival.changes) or 'no change'}."
+            alternative = self._search.designs[certainty.runner_up]
+            yield f"It loses most often to {alternative.name}: {'; '.join(alternative.changes) or 'no change'}."
 
     def _iter_worse_services(self) -> Iterator[str]:
         """Yield a warning for the other services and the request types that the featured design makes worse."""

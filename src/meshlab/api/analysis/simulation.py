@@ -1,11 +1,7 @@
 """The course of a failure or of maintenance over time (`Cluster.simulate`).
 
-An "outlook" summarises one service over all replicates; its percentiles are seconds of downtime. A "course" follows
+The percentiles of a service are seconds of downtime, over all replicates. A "course" follows
 one chain's requests over time. A client that has "missed a fork" is too old for its network, so its chain is down.
-
-The base class `Result` displays `_answer` as the title (after any warning of `_describe_caveat`), the table of
-`_display_frame` and the notes. It collapses ("folds") the rows for which `_fold_rows` gives a noun to count them by.
-``--verbose`` adds `_detail_frames`.
 """
 
 from __future__ import annotations
@@ -147,8 +143,8 @@ class Simulation(Result):
         if self._upgraded is None:
             return False
         services = self._upgraded._simulated.services
-        outlooks = (outlook for name, outlook in services.items() if name in self._missed_forks)
-        return not any(outlook.mean or outlook.degraded_p50 for outlook in outlooks)
+        summaries = (summary for name, summary in services.items() if name in self._missed_forks)
+        return not any(summary.mean or summary.degraded_p50 for summary in summaries)
 
     @cached_property
     def _upgraded(self) -> Simulation | None:
@@ -227,7 +223,7 @@ class Simulation(Result):
     @cached_property
     def uncertain(self) -> tuple[str, ...]:
         """The services whose outage rests only on inferred dependencies, which they may be able to do without."""
-        affected = [name for name, outlook in self._simulated.services.items() if outlook.p95]
+        affected = [name for name, summary in self._simulated.services.items() if summary.p95]
         if not has_inferred_needs(self._topology, affected):
             return ()
         control = simulate(
@@ -267,16 +263,16 @@ class Simulation(Result):
         """
         courses = self._courses_by_workload
         rows = []
-        for name, outlook in self.prediction.services.items():
-            downtimes = (outlook.p05, outlook.p50, outlook.p95, outlook.mean)
-            has_recovered = not outlook.truncated
+        for name, summary in self.prediction.services.items():
+            downtimes = (summary.p05, summary.p50, summary.p95, summary.mean)
+            has_recovered = not summary.truncated
             if course := courses.get(name):
                 failed = (course.median_failed_requests, course.median_failed_s)
                 recovery = (course.recovers, course.median_recovered_s)
             else:
                 failed = (math.nan, math.nan)
                 recovery = (has_recovered, math.nan)
-            rows.append((name, *downtimes, outlook.degraded_p50, has_recovered, *failed, *recovery))
+            rows.append((name, *downtimes, summary.degraded_p50, has_recovered, *failed, *recovery))
         downtime_columns = {f"downtime_{statistic}_s": float for statistic in ("p05", "p50", "p95", "mean")}
         request_columns = {"failed_requests_p50": float, "failed_p50_s": float}
         frame = build_frame(
@@ -342,7 +338,7 @@ class Simulation(Result):
     def _fold_rows(self, frame: pd.DataFrame) -> Sequence[str]:
         affected = {course.chain.name for course in list_failing(self._courses.values())}
         affected.update(measure_halts(self._topology, self.scenario))
-        affected.update(name for name, outlook in self.prediction.services.items() if is_affected(outlook))
+        affected.update(name for name, summary in self.prediction.services.items() if is_affected(summary))
         return fold_services(self._topology, frame.index, affected, "other service")
 
     def _display_frame(self) -> pd.DataFrame:
@@ -351,13 +347,13 @@ class Simulation(Result):
         names = put_chains_first(self._topology, sorted(impact, key=impact.__getitem__, reverse=True))
         rows = []
         for name in names:
-            outlook = self.prediction.services[name]
+            summary = self.prediction.services[name]
             rows.append(
                 [
                     name,
-                    _format_bound(outlook.p50, outlook.truncated),
-                    _format_bound(outlook.p95, outlook.truncated),
-                    _format_bound(outlook.degraded_p50, bool(outlook.still_degraded)),
+                    _format_bound(summary.p50, summary.truncated),
+                    _format_bound(summary.p95, summary.truncated),
+                    _format_bound(summary.degraded_p50, bool(summary.still_degraded)),
                 ]
             )
         shown = build_text_frame(["service", "down (median)", "down (p95)", "degraded (median)"], rows)
@@ -396,7 +392,7 @@ class Simulation(Result):
         >>> list(meshlab.reference().simulate("drain-worker", replicates=3).interruptions().index)
         ['solana']
         """
-        return _build_outlook_frame(Interruption, self._get_maintenance().interruptions)
+        return _tabulate_records(Interruption, self._get_maintenance().interruptions)
 
     def blocks(self) -> pd.DataFrame:
         """Return where a drain or rolling operation waits, worst first: node, workload, budget, since when, how long.
@@ -409,11 +405,11 @@ class Simulation(Result):
         >>> meshlab.reference().simulate("rolling-upgrade", replicates=3).blocks()["workload"].iloc[0]
         'vault-server'
         """
-        return _build_outlook_frame(BlockOutlook, self._get_maintenance().blocks)
+        return _tabulate_records(BlockOutlook, self._get_maintenance().blocks)
 
     def nodes(self) -> pd.DataFrame:
         """Return each node of a drain or rolling operation, in order, with its outcome, times and drain duration."""
-        return _build_outlook_frame(NodeOutlook, self._get_maintenance().nodes)
+        return _tabulate_records(NodeOutlook, self._get_maintenance().nodes)
 
     def _get_maintenance(self) -> MaintenanceOutlook:
         if self.prediction.maintenance is None:
@@ -473,11 +469,11 @@ class Simulation(Result):
         )
 
 
-def _build_outlook_frame(row_type: type[Any], outlooks: Sequence[Any]) -> pd.DataFrame:
+def _tabulate_records(row_type: type[Any], summaries: Sequence[Any]) -> pd.DataFrame:
     """Return a frame with one column for each field of a dataclass, indexed by the first."""
     column_types = {float: float, float | None: float, bool: bool}
     columns = {name: column_types.get(hint, str) for name, hint in get_type_hints(row_type).items()}
-    return build_frame(map(astuple, outlooks), columns)
+    return build_frame(map(astuple, summaries), columns)
 
 
 def _format_bound(seconds: float, is_lower_bound: bool) -> str:

@@ -152,8 +152,8 @@ class SimulationHeadline:
     def _describe_outage(self, names: Sequence[str]) -> str:
         """Name the service that is down longest, with its downtime, and then the others."""
         worst, *others = sorted(names, key=lambda name: -self.prediction.services[name].p95)
-        outlook = self.prediction.services[worst]
-        length = f"{'at least' if outlook.truncated else 'up to'} {format_seconds(outlook.p95)}"
+        downtime = self.prediction.services[worst]
+        length = f"{'at least' if downtime.truncated else 'up to'} {format_seconds(downtime.p95)}"
         clause = f"{label_service(self.topology, worst)} is down for {length}"
         return f"{clause}, and {conjugate(others, 'goes', 'go')} down too" if others else clause
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from meshlab.capacity.cost.bill import iter_bill_lines
+from meshlab.capacity.cost.line import sum_lines
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.usage.pods import estimate_pod_use
 from meshlab.capacity.usage.sampling import get_last_sample_date
@@ -60,7 +61,7 @@ def allocate_bill(topology: Topology, sampler: PriceSampler) -> Allocation:
     """
     allocation = Allocation()
     lines = list(iter_bill_lines(topology, sampler))
-    total_usd = float(np.median(sum((line.monthly for line in lines), start=sampler.zeros())))
+    total_usd = float(np.median(sum_lines(lines, sampler)))
     direct_usd: dict[str, float] = defaultdict(float)  # by the machine or workload that causes it
     volume_usd: dict[str, float] = defaultdict(float)
     for line in (line for line in lines if not line.missing):

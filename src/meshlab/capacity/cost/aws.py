@@ -147,10 +147,7 @@ def _price_volumes(
             size_gib = sum(disk.size for disk in volumes) / GIB
             name = f"EBS {medium}, {region}" if len(by_region) > 1 else f"EBS {medium}"
             if sampler.has_price(medium, region):
-                monthly_usd = sampler.sample_price(medium, region) * size_gib
-                yield BillLine(
-                    name, size_gib, "GiB", monthly_usd, sampler.format_price_source(medium, region)
-                )
+                yield make_monthly_line(name, medium, size_gib, sampler, region, unit="GiB")
             else:
                 yield make_unpriced_line(
                     name, size_gib, "GiB", f"add {medium} to {USER_PRICES_LABEL}", sampler
@@ -184,13 +181,7 @@ def _has_sized_disks(machine: Machine) -> bool:
 
 def _price_io1_iops(volumes: Sequence[Disk], sampler: PriceSampler) -> Iterator[BillLine]:
     if iops := sum(disk.iops for disk in volumes):
-        yield BillLine(
-            "EBS io1, provisioned IOPS",
-            iops,
-            "IOPS",
-            iops * sampler.sample_price("io1-iops"),
-            sampler.format_price_source("io1-iops"),
-        )
+        yield make_monthly_line("EBS io1, provisioned IOPS", "io1-iops", iops, sampler, unit="IOPS")
     if count := sum(not disk.iops for disk in volumes):
         yield make_unpriced_line(
             "EBS io1, unknown IOPS", count, "piece", "set the disks' `iops` in the spec", sampler
@@ -219,17 +210,13 @@ def _price_gp3_extras(volumes: Sequence[Disk], sampler: PriceSampler) -> Iterato
     }
     extra_iops = sum(max(0.0, disk.iops - included_performance["iops"]) for disk in volumes)
     if extra_iops:
-        source = sampler.format_sources("price", "gp3-iops")
-        yield BillLine(
-            "EBS gp3, more IOPS", extra_iops, "IOPS", sampler.sample_price("gp3-iops") * extra_iops, source
-        )
+        yield make_monthly_line("EBS gp3, more IOPS", "gp3-iops", extra_iops, sampler, unit="IOPS")
     extra_mib_per_s = (
         sum(max(0.0, disk.throughput - included_performance["throughput"]) for disk in volumes) / 2**20
     )
     if extra_mib_per_s:
-        monthly_usd = sampler.sample_price("gp3-throughput") * extra_mib_per_s
-        source = sampler.format_sources("price", "gp3-throughput")
-        yield BillLine("EBS gp3, more throughput", extra_mib_per_s, "MiB/s", monthly_usd, source)
+        name = "EBS gp3, more throughput"
+        yield make_monthly_line(name, "gp3-throughput", extra_mib_per_s, sampler, unit="MiB/s")
 
 
 def _price_transfer(flow: Flow, sampler: PriceSampler) -> BillLine:

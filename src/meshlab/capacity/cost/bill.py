@@ -19,6 +19,7 @@ from meshlab.capacity.cost.line import (
     make_hourly_line,
     make_monthly_line,
     make_unpriced_line,
+    sum_lines,
 )
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.cost.rack import price_on_premises, price_purchases, price_rent
@@ -109,7 +110,7 @@ def sample_monthly_total(
     Use one sampler to compare two designs. Their cost difference is complete if their unpriced items are equal.
     """
     lines = list(iter_bill_lines(topology, sampler))
-    return _sum_lines(lines, sampler), {line.missing: line.count for line in lines if line.missing}
+    return sum_lines(lines, sampler), {line.missing: line.count for line in lines if line.missing}
 
 
 def _build_total_item(lines: list[BillLine], sampler: PriceSampler) -> CostItem:
@@ -119,14 +120,10 @@ def _build_total_item(lines: list[BillLine], sampler: PriceSampler) -> CostItem:
         item="total",
         count=1,
         unit="",
-        monthly=Estimate.from_samples(_sum_lines(lines, sampler), method=method),
+        monthly=Estimate.from_samples(sum_lines(lines, sampler), method=method),
         source="",
         missing=missing,
     )
-
-
-def _sum_lines(lines: list[BillLine], sampler: PriceSampler) -> NDArray[np.float64]:
-    return sum((line.monthly for line in lines), start=sampler.zeros())
 
 
 def _price_explicit_costs(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
@@ -174,17 +171,8 @@ def _price_persistent_volumes(topology: Topology, sampler: PriceSampler) -> Iter
         name = f"{kind} persistent volumes"
         size_gib = sum(shares.values())
         if sampler.has_price(item, region):
-            monthly_usd = sampler.sample_price(item, region) * size_gib
-            yield BillLine(
-                name,
-                size_gib,
-                "GiB",
-                monthly_usd,
-                sampler.format_price_source(item, region),
-                shares=shares,
-                is_volume=True,
-                billed_by="aws" if item in EBS_TYPES else "",
-            )
+            line = make_monthly_line(name, item, size_gib, sampler, region, unit="GiB")
+            yield replace(line, shares=shares, is_volume=True, billed_by="aws" if item in EBS_TYPES else "")
         else:
             yield make_unpriced_line(
                 name, size_gib, "GiB", f"add {item} to {USER_PRICES_LABEL}, in USD/GB-month", sampler
@@ -250,13 +238,7 @@ def iter_bill_lines(topology: Topology, sampler: PriceSampler) -> Iterator[BillL
         if price:
             yield BillLine("Omni subscription", 1, "month", sampler.zeros() + price, "the spec")
         elif sampler.has_user_price("omni"):
-            yield BillLine(
-                "Omni subscription",
-                1,
-                "month",
-                sampler.sample_price("omni"),
-                sampler.format_price_source("omni"),
-            )
+            yield make_monthly_line("Omni subscription", "omni", 1, sampler, unit="month")
         else:
             hint = "set `orchestrator.monthly-cost` in the spec"
             yield make_unpriced_line("Omni subscription", 1, "month", hint, sampler)

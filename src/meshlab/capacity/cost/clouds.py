@@ -11,6 +11,7 @@ from meshlab.capacity.cost.line import (
     find_list_priced_machines,
     is_spot,
     make_instance_line,
+    make_monthly_line,
     make_unpriced_line,
 )
 from meshlab.model import Machine, Topology
@@ -49,6 +50,6 @@ def price_other_clouds(topology: Topology, sampler: PriceSampler) -> Iterator[Bi
         item = f"{provider.lower().replace(' ', '-')}-other"
         name = f"{provider}, volumes, addresses and traffic"
         if sampler.has_price(item):
-            yield BillLine(name, 1, "month", sampler.sample_price(item), sampler.format_price_source(item))
+            yield make_monthly_line(name, item, 1, sampler, unit="month")
         else:
             yield make_unpriced_line(name, 1, "month", f"add {item} to {USER_PRICES_LABEL}", sampler)

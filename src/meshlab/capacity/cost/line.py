@@ -71,11 +71,16 @@ def make_hourly_line(name: str, item: str, count: float, sampler: PriceSampler, 
 
 
 def make_monthly_line(
-    name: str, item: str, count: float, sampler: PriceSampler, region: str = ""
+    name: str, item: str, count: float, sampler: PriceSampler, region: str = "", unit: str = "piece"
 ) -> BillLine:
-    """Return the line for an item that has a monthly price."""
+    """Return the line for an item that has a monthly price for each `unit`."""
     monthly = sampler.sample_price(item, region) * count
-    return BillLine(name, count, "piece", monthly, sampler.format_price_source(item, region))
+    return BillLine(name, count, unit, monthly, sampler.format_price_source(item, region))
+
+
+def sum_lines(lines: Iterable[BillLine], sampler: PriceSampler) -> NDArray[np.float64]:
+    """Return samples of the USD per month of some lines together."""
+    return sum((line.monthly for line in lines), start=sampler.zeros())
 
 
 def is_spot(machine: Machine) -> bool:

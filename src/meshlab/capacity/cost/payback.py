@@ -8,6 +8,7 @@ import numpy as np
 
 from meshlab.capacity.cost.bill import iter_bill_lines
 from meshlab.capacity.cost.hardware import estimate_purchase
+from meshlab.capacity.cost.line import sum_lines
 from meshlab.capacity.cost.offers import find_purchase_cost, list_bought_machines, sum_setup_fees
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.model import Topology
@@ -48,16 +49,16 @@ def list_paybacks(designs: Mapping[str, Topology], samples: int, seed: int) -> I
     """
     first = next(iter(designs))
     for label, design in designs.items():
-        rival = next((name for name, other in designs.items() if _buys_instead(other, design)), None)
-        if rival is None:
+        rented_label = next((name for name, other in designs.items() if _buys_instead(other, design)), None)
+        if rented_label is None:
             continue
-        rented = designs[rival]
+        rented = designs[rented_label]
         sampler = PriceSampler(samples, seed, topology=design)
         usd_once = estimate_purchase(rented, design, sampler)
-        if rival != first:
+        if rented_label != first:
             usd_once -= sum_setup_fees(design, rented)
         months = compute_payback_months(usd_once, rented, design, sampler)
-        yield Payback(label, rival, usd_once, months, sampler.get_median_price("server-life"))
+        yield Payback(label, rented_label, usd_once, months, sampler.get_median_price("server-life"))
 
 
 def _buys_instead(rented: Topology, design: Topology) -> bool:
@@ -71,5 +72,5 @@ def _sum_payments(design: Topology, draws: PriceSampler) -> tuple[float, dict[st
     """Return the median bill without depreciation, and the quantity of each item that has no price."""
     sampler = PriceSampler(draws.count, draws.seed, topology=design)  # Each design can have its own prices.
     lines = [line for line in iter_bill_lines(design, sampler) if not line.is_depreciation]
-    usd = np.median(sum((line.monthly for line in lines), start=sampler.zeros()))
+    usd = np.median(sum_lines(lines, sampler))
     return float(usd), {line.missing: line.count for line in lines if line.missing}

@@ -20,6 +20,7 @@ from meshlab.capacity.cost.line import (
     has_explicit_price,
     make_depreciation_line,
     make_hourly_line,
+    make_monthly_line,
     make_unpriced_line,
 )
 from meshlab.capacity.cost.offers import find_purchase_cost, is_rented
@@ -98,14 +99,10 @@ def price_on_premises(topology: Topology, sampler: PriceSampler) -> Iterator[Bil
         yield from _price_servers(size, machines, sites_with_rent, sampler)
     yield from _price_disks(colocated_machines, sampler)
     if colocated_machines:
-        monthly_usd = len(colocated_machines) * sampler.sample_price("remote-hands")
-        yield BillLine(
-            "remote hands",
-            len(colocated_machines),
-            "server",
-            monthly_usd,
-            sampler.format_sources("price", "remote-hands"),
-        ).charge_to(colocated_machines)
+        line = make_monthly_line(
+            "remote hands", "remote-hands", len(colocated_machines), sampler, unit="server"
+        )
+        yield line.charge_to(colocated_machines)
     if any(_is_on_premises(m, topology) for m in topology.machines):
         yield from _price_network(topology, sampler)
 
@@ -222,8 +219,7 @@ def _price_uplinks(topology: Topology, sampler: PriceSampler) -> Iterator[tuple[
     for item, count in sorted(ports.items()):
         qualifier = "more than" if item == "uplink-10g" else "up to"
         name = f"uplink of the data centre, port of {qualifier} 1 Gbps"
-        monthly_usd = count * sampler.sample_price(item)
-        yield item, BillLine(name, count, "piece", monthly_usd, sampler.format_sources("price", item))
+        yield item, make_monthly_line(name, item, count, sampler)
 
 
 def _price_transit(topology: Topology, sampler: PriceSampler) -> Iterator[tuple[str, BillLine]]:

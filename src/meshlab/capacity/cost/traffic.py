@@ -10,11 +10,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import product
 from typing import TYPE_CHECKING
 
 from meshlab.base.units import humanize_bytes
 from meshlab.capacity.cost.offers import is_rented
-from meshlab.model import Machine, RaftGroup, Topology, Workload
+from meshlab.model import RaftGroup, Topology, Workload
 from meshlab.model.chains.load import build_chain_load
 from meshlab.model.chains.request_settings import get_caller_settings
 from meshlab.model.hardware.billing import get_billing_category
@@ -262,18 +263,10 @@ def sample_watch_rate(topology: Topology, sampler: PriceSampler) -> NDArray[np.f
 
 def _count_followers_across(topology: Topology, group: RaftGroup, boundary: str) -> float:
     """Return the number of followers across a boundary, averaged over all possible leaders."""
-    machines = [topology.machine(name) for name in group.voters]
+    places = [(machine.site, machine.zone) for machine in map(topology.machine, group.voters)]
     aws_site_names = list_aws_sites(topology)
-    count = sum(
-        _find_machine_boundary(leader, follower, aws_site_names) == boundary
-        for leader in machines
-        for follower in machines
-    )
-    return count / len(machines) if machines else 0.0
-
-
-def _find_machine_boundary(leader: Machine, follower: Machine, aws_site_names: frozenset[str]) -> str:
-    return _find_boundary((leader.site, leader.zone), (follower.site, follower.zone), aws_site_names)
+    boundaries = [_find_boundary(leader, other, aws_site_names) for leader, other in product(places, places)]
+    return boundaries.count(boundary) / len(places) if places else 0.0
 
 
 def _find_boundary(origin: tuple[str, str], target: tuple[str, str], aws_site_names: frozenset[str]) -> str:

@@ -1,6 +1,6 @@
 """Search for better designs, and for the changes that keep N+1 capacity.
 
-`chains.search` and `variants` generate the candidates of `explore`. `scoring.scores` and `scoring.choice` judge them.
+`chains.search` and `variants` generate the candidates of `explore`. The package `scoring` evaluates them.
 """
 
 from meshlab.capacity.explore.dimensions import DIMENSIONS

@@ -48,7 +48,7 @@ class ChainStep(NamedTuple):
     loss: Loss = NO_LOSS
 
 
-class Obstacle(NamedTuple):
+class Blocker(NamedTuple):
     """A `row` that fails from a `day` on, and that no order helps. `idle_row` is set if idle replicas fail too."""
 
     day: date
@@ -76,10 +76,10 @@ class Obstacle(NamedTuple):
 
 @dataclass(frozen=True)
 class ChainFix:
-    """The `steps` that the chains need, earliest first, and the `obstacles` that remain after them."""
+    """The `steps` that the chains need, earliest first, and the `blockers` that remain after them."""
 
     steps: tuple[ChainStep, ...] = ()
-    obstacles: tuple[Obstacle, ...] = ()
+    blockers: tuple[Blocker, ...] = ()
 
 
 class _Strategy(NamedTuple):
@@ -137,7 +137,7 @@ class ChainPlanner:
 
     def list_replica_sets(self, chain: str) -> list[tuple[NewReplica, ...]]:
         """Return the further replicas that suffice for one chain: in its own sites, and then in more of them."""
-        plans = (plan for _, plan in self._iter_spreads(chain, WorkerChange()) if not plan.obstacles)
+        plans = (plan for _, plan in self._iter_spreads(chain, WorkerChange()) if not plan.blockers)
         return [_combine(plan.steps).replicas for plan in plans]
 
     def _apply_changes(self, changes: tuple[WorkerChange, ...]) -> Topology:
@@ -153,7 +153,7 @@ class ChainPlanner:
         """Run the loop for some chains."""
         levels = {chain: self._levels[chain] for chain in strategies}
         steps: list[ChainStep] = []
-        obstacles = []
+        blockers = []
         days = 0
         while first := self._find_first_end(steps, levels, days):
             chain, end = first
@@ -168,13 +168,13 @@ class ChainPlanner:
                     steps = trial
                     break
             else:
-                obstacles.append(Obstacle(self._get_date(days), row, idle_row))
+                blockers.append(Blocker(self._get_date(days), row, idle_row))
                 steps = [step for step in steps if (step.chain, step.days) != (chain, days)]
                 if row.loss.level:
                     levels[chain] = Level(row.loss.level - 1)
                 else:
                     del levels[chain]
-        return ChainFix(tuple(steps), tuple(obstacles))
+        return ChainFix(tuple(steps), tuple(blockers))
 
     def _find_first_end(
         self, steps: Sequence[ChainStep], levels: Mapping[str, Level | None], first_day: int = 0
@@ -196,14 +196,14 @@ class ChainPlanner:
     ) -> Iterator[WorkerChange]:
         """Yield the changes for a row, in the order of preference."""
         own = [step.change for step in steps if step.chain == chain]
-        room = MAX_REPLICAS - sum(len(change.replicas) for change in own)
-        if chain_changes.count_missing_replicas(row) > room and strategy.larger_pods in (
+        allowed = MAX_REPLICAS - sum(len(change.replicas) for change in own)
+        if chain_changes.count_missing_replicas(row) > allowed and strategy.larger_pods in (
             WorkerChange(),
             *own,
         ):
             return
         yield from chain_changes.iter_upgrades(row, self._demand.design, self._get_date(end.days))
-        if not room or row.bottleneck.resource in (Resource.UPLINK, Resource.PROXY):
+        if not allowed or row.bottleneck.resource in (Resource.UPLINK, Resource.PROXY):
             return
         if strategy.larger_pods.upgrades and strategy.larger_pods not in own:
             yield strategy.larger_pods
@@ -218,7 +218,7 @@ class ChainPlanner:
         ]
         # The replicas for the worst loss help against the smaller ones too, so one step can add them all.
         for short in dict.fromkeys((max(end.finding.rows, key=chain_changes.count_missing_replicas), row)):
-            count = min(chain_changes.choose_batch_size(short, self._last_day - end.days), room)
+            count = min(chain_changes.choose_batch_size(short, self._last_day - end.days), allowed)
             yield chain_changes.choose_replicas(short, servers, count, end.finding.level)
         # Only a replica in one particular site may help, such as that near the users.
         for site in dict.fromkeys(server.machine.site for server in servers):
@@ -275,7 +275,7 @@ class ChainPlanner:
         return sorted(prices, key=lambda server: (server.is_bought, prices[server]))
 
     def _choose_strategy(self, chain: str) -> _Strategy:
-        """Return the strategy that leaves the fewest obstacles, then the cheapest, then that with the most sites."""
+        """Return the strategy that leaves the fewest blockers, then the cheapest, then that with the most sites."""
         first = self._find_first_end((), {chain: self._levels[chain]})
         if first is None:
             return _Strategy()
@@ -285,7 +285,7 @@ class ChainPlanner:
         larger_pods = chain_changes.iter_larger_pods(
             row, self._fix, self._last_day - days, self._get_date(days)
         )
-        changes = (WorkerChange(), *filter(self._leaves_room_for_pods, larger_pods))
+        changes = (WorkerChange(), *filter(self._leaves_capacity_for_pods, larger_pods))
         if len(changes) == 1 and row.bottleneck.resource is Resource.REPLICAS:
             servers = self._get_servers(row.chain.service.workload_names, ())
             if {server.machine.site for server in servers} <= self._get_sites(chain):
@@ -299,7 +299,7 @@ class ChainPlanner:
         def rank(strategy: _Strategy) -> tuple[object, ...]:
             plan = plans[strategy]
             [change] = price_changes(self._start, [_combine(plan.steps)], self._sampler)
-            lowest = min((obstacle.row.loss.level or 0 for obstacle in plan.obstacles), default=math.inf)
+            lowest = min((blocker.row.loss.level or 0 for blocker in plan.blockers), default=math.inf)
             return -lowest, math.inf if change.monthly is None else round(change.monthly), change.cores
 
         return min(plans, key=rank)
@@ -317,7 +317,7 @@ class ChainPlanner:
             plan = self._follow({chain: strategy})
             yield strategy, plan
             used = {replica.machine.site for replica in _combine(plan.steps).replicas}
-            if not plan.obstacles and not (used and sites - own_sites <= used):
+            if not plan.blockers and not (used and sites - own_sites <= used):
                 return
             servers = self._get_servers(service.workload_names, _list_hardware_changes(plan.steps, chain))
             others = (server.machine.site for server in servers)
@@ -325,8 +325,8 @@ class ChainPlanner:
                 return
             sites |= {site}
 
-    def _leaves_room_for_pods(self, change: WorkerChange) -> bool:
-        """Return whether the other pods still fit after a loss. A larger pod takes the room that they move to."""
+    def _leaves_capacity_for_pods(self, change: WorkerChange) -> bool:
+        """Return whether the other pods still fit after a loss. A larger pod takes the capacity that they move to."""
         demand = self._demand
         variant = self._fix.followed_by(change).apply_to_machines(demand.design)
         check = demand.check_variant(variant, self._domains)

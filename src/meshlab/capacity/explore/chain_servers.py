@@ -72,8 +72,8 @@ def _explain_isolation(topology: Topology, machine: Machine) -> str:
     node = topology.control_plane[0]
     if topology.overlay is None and lacks_route(topology, machine, node):
         return "a server there cannot reach the control plane without KubeSpan (`overlay` and `discovery`)"
-    obstacle = describe_obstacle(topology, machine, node)
-    return f"a server there cannot join, because {obstacle.replace(machine.name, 'it', 1)}"
+    blocker = describe_obstacle(topology, machine, node)
+    return f"a server there cannot join, because {blocker.replace(machine.name, 'it', 1)}"
 
 
 class ServerCatalogue:
@@ -120,7 +120,7 @@ class ServerCatalogue:
             if machine.not_ready or machine.unschedulable or not self._is_set_up_for(workload, machine):
                 continue
             replica = NewReplica(workload.name, machine, is_bought=False)
-            if not self._find_obstacle(replica, days=0):
+            if not self._find_blocker(replica, days=0):
                 spares[replica] = self._price(replica)
         new = {}
         lifetimes = self._list_lifetimes(workload)
@@ -137,10 +137,8 @@ class ServerCatalogue:
             has_offers = list_offers(self._design, site.name)
             return "no offer there has enough cores and memory" if has_offers else "it has no `offers`"
         days = min(self._list_lifetimes(workload))
-        obstacles = [
-            self._find_obstacle(NewReplica(workload.name, m, is_bought=True), days) for m in machines
-        ]
-        return obstacles[-1] if all(obstacles) else "a server there has no price"
+        blockers = [self._find_blocker(NewReplica(workload.name, m, is_bought=True), days) for m in machines]
+        return blockers[-1] if all(blockers) else "a server there has no price"
 
     def _list_lifetimes(self, workload: Workload) -> list[int]:
         """Return the days for which a new server must hold its replica, starting with the preferred number."""
@@ -188,7 +186,7 @@ class ServerCatalogue:
                 kind = (machine.place, machine.host, machine.reliability, machine.network_rate)
                 offer = find_machine_offer(self._design, machine)
                 usd_once = offer.setup_cost + (offer.purchase_cost or 0.0) if offer else 0.0
-                if usd_once < lowest_once.get(kind, math.inf) and not self._find_obstacle(replica, days):
+                if usd_once < lowest_once.get(kind, math.inf) and not self._find_blocker(replica, days):
                     cheapest.append(replica)
                     lowest_once[kind] = usd_once
             if cheapest:
@@ -271,7 +269,7 @@ class ServerCatalogue:
             resized = replace(template, cores=cores, memory=memory)
         return carry_cost(template, resized, self._design, self._sampler)
 
-    def _find_obstacle(self, replica: NewReplica, days: int) -> str:
+    def _find_blocker(self, replica: NewReplica, days: int) -> str:
         """Return why a server is unusable; empty if it holds the replica for some days, joins, and passes review.
 
         A copy of one of the chain's own servers need not fit today, because the same upgrades apply to both.

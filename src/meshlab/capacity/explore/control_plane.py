@@ -1,9 +1,19 @@
 """Design changes to the control plane: node count, spread over zones, and disk type."""
 
 from dataclasses import replace
-from ipaddress import ip_address, ip_network
 
-from meshlab.model import Firewall, InputError, Machine, MachineGroup, RaftGroup, Service, Topology, Zone
+from meshlab.capacity.explore.workers import NameAllocator
+from meshlab.model import (
+    Component,
+    Firewall,
+    InputError,
+    Machine,
+    MachineGroup,
+    RaftGroup,
+    Service,
+    Topology,
+    Zone,
+)
 from meshlab.model.tables.loading import load_exploration_table
 
 
@@ -24,30 +34,22 @@ def with_control_plane_count(topology: Topology, value: str) -> Topology:
 
 
 def _add_control_plane_node(topology: Topology, template: Machine) -> Topology:
-    new_node = replace(
-        template,
-        name=find_unused_name(topology, template.name.rstrip("0123456789") or "master-"),
-        address=find_free_address(topology, template),
-        not_ready=False,
-    )
-    variant = insert_machine(topology, new_node, after=topology.control_plane[-1].name)
+    allocator = NameAllocator(topology)
+    name = allocator.take_name(template.name.rstrip("0123456789") or "master-")
+    new_node = replace(template, name=name, address=allocator.take_address(template), not_ready=False)
+    components: list[Component] = []
     for component in topology:
         match component:
             case RaftGroup(engine="etcd") if template.name in component.voters:
-                variant = variant.with_component(
-                    replace(component, voters=(*component.voters, new_node.name))
-                )
+                component = replace(component, voters=(*component.voters, name))
             case Service() if template.name in component.members:
-                variant = variant.with_component(
-                    replace(component, members=(*component.members, new_node.name))
-                )
+                component = replace(component, members=(*component.members, name))
             case MachineGroup() | Firewall() if template.name in component.machines:
-                variant = variant.with_component(
-                    replace(component, machines=(*component.machines, new_node.name))
-                )
-            case _:
-                pass
-    return variant
+                component = replace(component, machines=(*component.machines, name))
+        components.append(component)
+        if component is topology.control_plane[-1]:  # Related machines stay together in the spec.
+            components.append(new_node)
+    return replace(topology, components=tuple(components))
 
 
 def spread_over_zones(topology: Topology, count: int) -> Topology:
@@ -71,7 +73,7 @@ def _move_to_zone(topology: Topology, machine: Machine, zone: Zone) -> Topology:
         return topology
     relocated = replace(machine, zone=zone.name, site=zone.site)
     return topology.with_component(
-        replace(relocated, address=find_free_address(topology, relocated, zone.subnet))
+        replace(relocated, address=NameAllocator(topology).take_address(relocated))
     )
 
 
@@ -89,32 +91,3 @@ def with_system_disk(topology: Topology, medium: str) -> Topology:
             disks.append(disk)
         variant = variant.with_component(replace(machine, disks=tuple(disks)))
     return variant
-
-
-def insert_machine(topology: Topology, machine: Machine, *, after: str) -> Topology:
-    """Insert a machine after the named component, to keep related machines together in the spec."""
-    components = list(topology.components)
-    position = next(i for i, component in enumerate(components) if component.name == after)
-    components.insert(position + 1, machine)
-    return replace(topology, components=tuple(components))
-
-
-def find_unused_name(topology: Topology, stem: str) -> str:
-    """Return the first of stem1, stem2, ... that is not a component name."""
-    number = 1
-    while f"{stem}{number}" in topology:
-        number += 1
-    return f"{stem}{number}"
-
-
-def find_free_address(topology: Topology, machine: Machine, subnet: str = "") -> str:
-    """Return the first free address, starting at the machine's, or at host 11 if it is outside `subnet`."""
-    used_addresses = {m.address for m in topology.machines}
-    if not machine.address:
-        return ""
-    candidate = ip_address(machine.address)
-    if subnet and candidate not in ip_network(subnet):
-        candidate = ip_network(subnet)[11]
-    while str(candidate) in used_addresses:
-        candidate += 1
-    return str(candidate)

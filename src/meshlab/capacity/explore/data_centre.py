@@ -8,10 +8,13 @@ import re
 from dataclasses import replace
 from functools import lru_cache
 
+import numpy as np
+
 from meshlab.base.units import parse_with_unit
 from meshlab.capacity.cost.hardware import carry_cost
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.chain_placement import add_server, with_machines, without_vacated_workers
+from meshlab.capacity.explore.measures import YEAR_S
 from meshlab.capacity.explore.workers import add_worker
 from meshlab.model import Distribution, InputError, MachineGroup, Reliability, Topology, Workload
 from meshlab.model.chains.recovery import SyncTime, estimate_recovery
@@ -20,7 +23,6 @@ from meshlab.model.components import Link, Uplink
 from meshlab.model.network.internet import get_internet_routes
 from meshlab.model.tables.loading import load_exploration_table
 
-YEAR_S = 31_557_600.0
 _SAMPLE_COUNT = 20_000
 
 
@@ -212,8 +214,6 @@ def _fit_repair_with_spare(
     role: str, repair: Distribution, resync: SyncTime, blocking_probability: float
 ) -> Distribution:
     """Fit a lognormal to the outage duration when a spare can take over, matching mean and variance."""
-    import numpy as np
-
     row = load_exploration_table()["takeover"]
     rng = np.random.default_rng([0, *role.encode()])
     repair_s = np.asarray(repair.sample(rng, _SAMPLE_COUNT))

@@ -256,7 +256,7 @@ def _parse_vary_argument(argument: str, problems: list[Problem]) -> tuple[str, t
 
     name, separator, values = argument.partition("=")
     if name not in DIMENSIONS:
-        report(f"unknown dimension {name!r}", _suggest(name, DIMENSIONS))
+        report(f"unknown dimension {name!r}", suggest_choice(name, DIMENSIONS))
         return "", ()
     dimension = DIMENSIONS[name]
     example = f"{name}={','.join(dimension.values)}"
@@ -269,13 +269,14 @@ def _parse_vary_argument(argument: str, problems: list[Problem]) -> tuple[str, t
         if dimension.accepts and not dimension.accepts(value):
             report(f"invalid {name} value {value!r}", f"give the {dimension.meaning}: {example}")
         elif not dimension.accepts and value not in dimension.values:
-            report(f"unknown {name} value {value!r}", _suggest(value, dimension.values))
+            report(f"unknown {name} value {value!r}", suggest_choice(value, dimension.values))
         else:
             valid_values.append(value)
     return name, tuple(valid_values)
 
 
-def _suggest(word: str, choices: Collection[str]) -> str:
+def suggest_choice(word: str, choices: Collection[str]) -> str:
+    """Return the hint for an unknown word: the nearest of the choices, or else all of them."""
     suggestions = get_close_matches(word, choices, n=1)
     return f"did you mean {suggestions[0]!r}?" if suggestions else f"choose from {', '.join(choices)}"
 

@@ -53,7 +53,7 @@ class Exploration:
         One that is not eligible beats none that is, and the recommended one is always among them.
     steps
         The best changes of one step, the best first.
-    rivals
+    alternatives
         Further designs with which the recommended one was compared.
     tolerance
         A design is left out if a cheaper one is within this share of its failed requests and its p99.
@@ -70,7 +70,7 @@ class Exploration:
     steps: tuple[ScoredDesign, ...]
     scorer: Scorer
     limits: Limits
-    rivals: tuple[ScoredDesign, ...] = ()
+    alternatives: tuple[ScoredDesign, ...] = ()
     layout_count: int = 0
     tolerance: float = FRONTIER_TOLERANCE
     unfinished: tuple[str, ...] = ()
@@ -86,7 +86,7 @@ class Exploration:
     @property
     def designs(self) -> dict[str, ScoredDesign]:
         """Every design by its name, starting with the current one."""
-        return {design.name: design for design in (*self.compared, *self.steps, *self.rivals)}
+        return {design.name: design for design in (*self.compared, *self.steps, *self.alternatives)}
 
     @property
     def featured(self) -> ScoredDesign:

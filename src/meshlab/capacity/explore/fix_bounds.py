@@ -39,10 +39,10 @@ _UNLIMITED = 2.0**50
 _COUNTED_POD_SIZES = 4
 """For this many of the largest CPU and memory requests, a bound also counts how many whole pods fit on each node."""
 _MIN_STEP = 0.03
-"""The least share of room that a failed plan is asked to add. Few Pending pods can hide much fragmentation."""
+"""The least share of capacity that a failed plan is asked to add. Few Pending pods can hide much fragmentation."""
 _SOLVER_RESOLUTION = 1e-5
 _SURVIVING_SHARE_IF_BLOCKED = 0.5
-"""The share of a workload's pods that need room after a loss, if its rules may keep the others Pending anyway."""
+"""The share of a workload's pods that need capacity after a loss, if its rules may keep the others Pending anyway."""
 _CPU, _MEMORY = 0, 1
 """The indices of these resources."""
 _ADDED = -1
@@ -164,7 +164,7 @@ def _has_zone_rule(template: PodTemplate) -> bool:
 class _Destination:
     """A mask of columns, and the number of pods of each workload that may use exactly those.
 
-    If the pods are tied to these nodes, for example by a zonal volume, they need no room once all of them are lost.
+    If the pods are tied to these nodes, for example by a zonal volume, they need no capacity once all of them are lost.
     """
 
     mask: Array
@@ -172,7 +172,7 @@ class _Destination:
     pods: Counter[int] = field(default_factory=Counter)
 
 
-class _Room(NamedTuple):
+class _Gap(NamedTuple):
     """How a failed plan is measured: the columns that help, the `capacities` of all columns, and the amount lacking."""
 
     mask: Array
@@ -206,7 +206,7 @@ class Totals:
         self._is_deselected = np.zeros(len(cluster.names), bool)
         """The changed nodes that lose a label which their pods select."""
         self._surviving_shares = np.ones(len(cluster.templates))
-        """The share of each workload's pods that need room after a loss."""
+        """The share of each workload's pods that need capacity after a loss."""
         daemons = np.zeros_like(cluster.system)
         for w, template in enumerate(cluster.templates):
             if template.workload.name in demand.rules.stuck or template.workload.is_expendable:
@@ -296,7 +296,7 @@ class Totals:
     def _count_pods_after_loss(
         self, destinations: Sequence[_Destination], mask: Array, min_nodes: int
     ) -> Array:
-        """Count the pods that need room after a loss. Tied pods need it only with `min_nodes` of theirs in `mask`."""
+        """Count the pods to place after a loss. Tied pods count only with `min_nodes` of theirs in `mask`."""
         counted = []
         for destination in destinations:
             node_count = (destination.mask & mask & self._columns.exists).sum()
@@ -343,25 +343,25 @@ class Totals:
     def tighten(self, shortfall: Shortfall, plan: Array, factor: float) -> list[Bound]:
         """Return bounds that ask for more than a plan gave: `factor` times what its shortfall lacks."""
         columns = self._columns
-        room = self._measure_pending(shortfall) if shortfall.pods else self._measure_use(shortfall)
-        values = room.capacities * room.mask
+        gap = self._measure_pending(shortfall) if shortfall.pods else self._measure_use(shortfall)
+        values = gap.capacities * gap.mask
         lost = (shortfall.domain, shortfall.name)
         if lost in columns.survivors:
             # The loss of any other domain of this kind has to leave the same amount.
             failed = [columns.sum(values * columns.survivors[lost])]
             bounds = list(failed)
             for (domain, name), survivors in columns.survivors.items():
-                if domain == shortfall.domain and name != shortfall.name and (room.mask & survivors).any():
+                if domain == shortfall.domain and name != shortfall.name and (gap.mask & survivors).any():
                     bounds.append(columns.sum(values * survivors))
         else:  # one node is lost, or none
-            failed = list(columns.iter_sums_without_a_node(values, room.mask)) if shortfall.domain else []
+            failed = list(columns.iter_sums_without_a_node(values, gap.mask)) if shortfall.domain else []
             bounds = failed = failed or [columns.sum(values)]
         achieved = min(bound.evaluate(plan) for bound in failed)
         min_step = math.floor(_MIN_STEP * achieved) if shortfall.pods else _SOLVER_RESOLUTION * achieved
-        needed = achieved + factor * max(room.missing, min_step)
+        needed = achieved + factor * max(gap.missing, min_step)
         return [bound._replace(needed=needed) for bound in bounds]
 
-    def _measure_use(self, shortfall: Shortfall) -> _Room:
+    def _measure_use(self, shortfall: Shortfall) -> _Gap:
         """Measure a shortfall without Pending pods, in which the measured use of one resource exceeds the nodes."""
         columns = self._columns
         [(resource, amount)] = shortfall.missing.items()
@@ -371,9 +371,9 @@ class Totals:
         else:
             is_changed_node = ~columns.exists & (columns.origins != _ADDED)
             mask = np.isin(columns.sources, shortfall.usable_machines) | (self._in_pools & is_changed_node)
-        return _Room(mask, self._spare[r], missing=amount * self._cluster.units[r])
+        return _Gap(mask, self._spare[r], missing=amount * self._cluster.units[r])
 
-    def _measure_pending(self, shortfall: Shortfall) -> _Room:
+    def _measure_pending(self, shortfall: Shortfall) -> _Gap:
         """Measure a shortfall in slots for its largest Pending pod."""
         cluster = self._cluster
         lacking = [cluster.resources.index(resource) for resource in shortfall.resources]
@@ -398,7 +398,7 @@ class Totals:
         free_pods = self._spare[cluster.resources.index("pods")]
         fits = (self._spare >= request[:, None]).all(axis=0)
         missing_slots = float(sum(count * sizes[w] for w, count in pods.items()) // sizes[largest])
-        return _Room(mask, np.minimum(slots, free_pods) * fits, missing=missing_slots or 1.0)
+        return _Gap(mask, np.minimum(slots, free_pods) * fits, missing=missing_slots or 1.0)
 
     def find_needed_size(self) -> tuple[str, Mapping[str, float]] | None:
         """Return a node or a workload for which no column is large enough, with the amounts that it needs."""

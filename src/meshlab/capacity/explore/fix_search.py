@@ -1,7 +1,7 @@
 """Search for the cheapest change of the workers that has N+1 capacity, whether it adds or removes them.
 
 An integer program over the pods' totals proposes a plan, and the scheduler checks it against every loss. If pods stay
-Pending, the program is asked for that much more room. Only a plan that the scheduler has confirmed is returned.
+Pending, the program is asked for that much more capacity. Only a plan that the scheduler has confirmed is returned.
 
 A move is one change, such as adding a node, and a plan is a vector with the number of times that each move is made.
 Bounds are the program's linear constraints. A basis is what counts as demand: the pods' requests or their measured use.
@@ -34,7 +34,7 @@ from meshlab.simulate.input_samples import CONFIDENCE
 
 _MAX_ROUNDS = 24
 _MAX_REPEATS = 4
-"""A search ends if more room leaves the same pods Pending this many times, plus once per zone."""
+"""A search ends if more capacity leaves the same pods Pending this many times, plus once per zone."""
 _MAX_IMPROVEMENT_CHECKS = 120
 _IMPROVEMENT_PODS = 3_000
 """The limit on pods, summed over the checks that try to improve a confirmed plan."""

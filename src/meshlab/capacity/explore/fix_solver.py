@@ -80,7 +80,7 @@ def improve(
     is_valid: Callable[[Array], bool],
     max_checks: int,
 ) -> Array:
-    """Return a cheaper valid plan, or `plan`. The nearest and the roomiest within the bounds are checked in turn."""
+    """Return a cheaper valid plan, or `plan`. The nearest and the loosest within the bounds are checked in turn."""
     gains, deficits = _build_matrix(bounds, limits)
     plans = _list_cheaper_plans(plan, costs, limits)
     for row, deficit in zip(gains, deficits, strict=True):
@@ -92,7 +92,7 @@ def improve(
         if not len(plans):
             break
         if number % 2:
-            candidate = plans[0]  # the roomiest
+            candidate = plans[0]  # the one with the most slack
         else:
             distances = np.abs(plans - plan).sum(axis=1)
             candidate = plans[distances.argmin()]

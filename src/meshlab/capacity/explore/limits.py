@@ -4,11 +4,10 @@ import math
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import date
-from difflib import get_close_matches
 from typing import Any
 
 from meshlab.base.units import UnitError, parse_with_unit
-from meshlab.capacity.explore.dimensions import DIMENSIONS
+from meshlab.capacity.explore.dimensions import DIMENSIONS, suggest_choice
 from meshlab.capacity.explore.measures import COMPARED_REQUEST_TYPES, DAYS_PER_MONTH, TimeLeft
 from meshlab.capacity.forecast import fits
 from meshlab.capacity.forecast.exhaustion import list_exhaustions
@@ -95,13 +94,9 @@ def _parse_assignments(
         location = f"{option} {argument}"
         name, _, text = argument.partition("=")
         if name not in valid_names:
-            suggestions = get_close_matches(name, valid_names, n=1)
-            hint = (
-                f"did you mean {suggestions[0]!r}?"
-                if suggestions
-                else f"choose from {', '.join(valid_names)}"
+            problems.append(
+                Problem(location, 0, 0, f"unknown name {name!r}", suggest_choice(name, valid_names))
             )
-            problems.append(Problem(location, 0, 0, f"unknown name {name!r}", hint))
             continue
         try:
             values[name] = parse_with_unit(text, unit_kind)

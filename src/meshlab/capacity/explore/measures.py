@@ -6,9 +6,10 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import date
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.forecast.forecast import find_first_exhausted
@@ -19,12 +20,10 @@ from meshlab.simulate.input_samples import GrowthSampler
 from meshlab.simulate.latency import Latency, NoSuchRequest, latency
 from meshlab.simulate.paths.trace import RequestOptions
 
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
-
 COMPARED_REQUEST_TYPES = ("api-write", "vault-write", "etcd-put")
 """The kinds of requests whose 99th percentile is compared."""
 DAYS_PER_MONTH = 30.4375
+YEAR_S = 31_557_600.0
 TOLERANCE = 0.05
 NEGLIGIBLE_DOWNTIME = 1 / MINUTES_PER_YEAR
 _GROWTH_SAMPLES = 4_000

@@ -137,20 +137,20 @@ def _choose_limit(
     """Return a limit that lasts, with what was `added` if the pools allow it; at most what the machines hold."""
     workload, resource = variant.workload(upgrade.subject), upgrade.part
     need = _get_need(demand, workload, resource, last_day)
-    room = min(_get_room(variant, name, resource) for name in workload.machines)
+    maximum = min(_get_max_request(variant, name, resource) for name in workload.machines)
     unit = _WHOLE_UNITS[resource]
     rounded = math.ceil(need / unit) * unit
     bought = _round_down((getattr(workload, resource) or need) + added, resource)
     pools = {demand.pool_by_machine[name] for name in workload.machines if name in demand.pool_by_machine}
-    generous, modest = min(max(bought, rounded), room), min(rounded, room)
+    generous, modest = min(max(bought, rounded), maximum), min(rounded, maximum)
     for size in dict.fromkeys((generous, modest)):
         check = demand.check_variant(apply_upgrades(variant, [replace(upgrade, size=size)]), domains)
         if not any(find_future_shortfall(demand, check, last_day, pool) for pool in pools):
             return size
-    return min(round(need, 3), room)
+    return min(round(need, 3), maximum)
 
 
-def _get_room(topology: Topology, machine: str, resource: str) -> float:
+def _get_max_request(topology: Topology, machine: str, resource: str) -> float:
     """Return the most that one pod can request on a machine, in whole units; infinite if its size is unknown."""
     usable = _USABLE_SHARE[resource] * getattr(topology[machine], resource)
     if not usable:
@@ -198,10 +198,12 @@ def _find_full_day(demand: ClusterDemand, limit: Upgrade, change: WorkerChange, 
     """Return the day, at most `days`, on which a pod outgrows one of the machines that a change resizes."""
     workload = demand.design.workload(limit.subject)
     machines = _list_resized(change, workload)
-    room = min((_get_room(demand.design, name, limit.part) for name in machines), default=math.inf)
-    if limit.size <= room:
+    maximum = min((_get_max_request(demand.design, name, limit.part) for name in machines), default=math.inf)
+    if limit.size <= maximum:
         return days
-    return bisect_left(range(days), True, key=lambda day: _get_need(demand, workload, limit.part, day) > room)
+    return bisect_left(
+        range(days), True, key=lambda day: _get_need(demand, workload, limit.part, day) > maximum
+    )
 
 
 def _iter_raises(

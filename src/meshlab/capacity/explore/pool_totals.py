@@ -12,9 +12,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import date
 from itertools import accumulate, product
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.capacity.explore.sizing import PoolSizing, Sizing
 from meshlab.capacity.explore.worker_change import WorkerChange
@@ -25,9 +26,6 @@ from meshlab.capacity.forecast.overloads import REQUEST_LOAD
 from meshlab.model import Machine
 from meshlab.model.resolved_design import count_days_until
 from meshlab.model.scheduling import Loss, allocatable
-
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
 
 _OTHER_LIMITS = (GROWTH, REQUEST_LOAD)
 """The limits that a pool's totals do not show."""

@@ -3,13 +3,12 @@
 from dataclasses import dataclass, replace
 from itertools import combinations
 
-from meshlab.base.parsing.table import TableRow, read_table
+from meshlab.base.parsing.table import read_table
 from meshlab.capacity.explore.control_plane import spread_over_zones
+from meshlab.capacity.explore.measures import YEAR_S
 from meshlab.model import Distribution, InputError, Link, Reliability, Site, Topology, Zone
 from meshlab.model.spec import data_file
 from meshlab.simulate.latency.timers import recommend_timers
-
-YEAR_S = 31_557_600.0
 
 
 @dataclass(frozen=True)
@@ -32,24 +31,19 @@ class Backbone:
 
 
 def load_backbones() -> tuple[Backbone, ...]:
-    """Return the rows of ``data/regions.csv``."""
-    return tuple(map(_parse_backbone, read_table(data_file("regions.csv")).rows))
-
-
-def _parse_backbone(row: TableRow) -> Backbone:
-    # The table is in milliseconds.
-    low, mid, high = (float(row[key]) / 1000 for key in ("low", "mid", "high"))
-    failures_per_year = float(row["fails-per-year"])
-    repair_s = float(row["repair-minutes"]) * 60
-    return Backbone(
-        a=row["a"],
-        b=row["b"],
-        low=low,
-        mid=mid,
-        high=high,
-        failures_per_year=failures_per_year,
-        repair_s=repair_s,
-        source=row["source"],
+    """Return the rows of ``data/regions.csv``, whose times are in milliseconds."""
+    return tuple(
+        Backbone(
+            a=row["a"],
+            b=row["b"],
+            low=float(row["low"]) / 1000,
+            mid=float(row["mid"]) / 1000,
+            high=float(row["high"]) / 1000,
+            failures_per_year=float(row["fails-per-year"]),
+            repair_s=float(row["repair-minutes"]) * 60,
+            source=row["source"],
+        )
+        for row in read_table(data_file("regions.csv")).rows
     )
 
 

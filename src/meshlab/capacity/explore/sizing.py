@@ -17,7 +17,7 @@ from typing import Any
 
 from meshlab.base.messages.warning_note import WarningNote
 from meshlab.capacity.cost.price_sampling import PriceSampler
-from meshlab.capacity.explore.chain_fix import ChainPlanner, ChainStep, Obstacle
+from meshlab.capacity.explore.chain_fix import Blocker, ChainPlanner, ChainStep
 from meshlab.capacity.explore.chain_layouts import list_variable_chains
 from meshlab.capacity.explore.chain_placement import with_machines
 from meshlab.capacity.explore.chain_servers import is_paid_monthly, list_spare_workers
@@ -108,7 +108,7 @@ class Sizing:
     """The parts of the fix, other than dedicated workers and upgrades, each with the goal that it meets."""
     request_changes: tuple[ChainStep, ...] = field(default=(), kw_only=True, repr=False)
     """The parts of the fix with which the chains serve their requests, and that which returns their idle servers."""
-    obstacles: tuple[Obstacle, ...] = field(default=(), kw_only=True, repr=False)
+    blockers: tuple[Blocker, ...] = field(default=(), kw_only=True, repr=False)
     """What the chains do not survive even after the fix."""
 
     @property
@@ -178,10 +178,10 @@ class Sizing:
             enough = "enough storage and bandwidth"
             if unknown := list(find_unknown_storage(self.demand.design)):
                 enough += f" (storage is unknown for {first_few(unknown)})"
-            room = f"{enough} through {self.end}"
+            lasting = f"{enough} through {self.end}"
             if not self.domains or self.headroom.missing_input:
-                return room
-            loss = f"{enough if self.headroom.basis else room}, and {loss}"
+                return lasting
+            loss = f"{enough if self.headroom.basis else lasting}, and {loss}"
         if not self.headroom.basis:
             demand = "requests and use" if self.demand.has_measurements else "requests"
             return f"{loss} at today's {demand} (no growth data)"
@@ -201,7 +201,7 @@ class Sizing:
         if self.headroom.coverage and self.headroom.coverage.missing:
             text += ", for the imported workloads only,"
         unproven = [finding.service for finding in table.judge_all() if not finding.holds]
-        if names := list(dict.fromkeys((*(obstacle.row.service for obstacle in self.obstacles), *unproven))):
+        if names := list(dict.fromkeys((*(blocker.row.service for blocker in self.blockers), *unproven))):
             text += f", except for the requests to {first_few(names)},"
         return text
 
@@ -224,7 +224,7 @@ class Sizing:
         first = next((pool for pool in self.pools if pool.headroom.limited_by != GROWTH), None)
         if is_unfixed and first and first.headroom.date and first.advice:
             lines.append(f"Fix: {first.advice}")
-        lines += [WarningNote(obstacle.describe(self.day)) for obstacle in self.obstacles]
+        lines += [WarningNote(blocker.describe(self.day)) for blocker in self.blockers]
         if is_partly_covered:
             kinds = " or ".join(self.uncovered)
             lines.append(
@@ -369,7 +369,7 @@ def size_pools(
     end = demand.day + timedelta(last_day)
     all_domains = tuple(dict.fromkeys(domain for domain, _ in group_by_domain(topology, DOMAINS)))
     sampler = PriceSampler(PRICE_SAMPLES, seed, topology=topology)
-    if resolve(topology).coverage.reasons(NODES):  # unread nodes may have room
+    if resolve(topology).coverage.reasons(NODES):  # unread nodes may have free capacity
         unsized_pools = tuple(PoolSizing(pool, all_domains) for pool in headroom.pools)
         upgrades = _add_upgrades((), demand, headroom, (), last_day, sampler)
         return Sizing(headroom, demand.day, end, all_domains, upgrades, pools=unsized_pools, demand=demand)
@@ -424,7 +424,7 @@ def size_pools(
         demand=demand,
         stages=tuple(stages),
         request_changes=request_changes,
-        obstacles=chain_fix.obstacles,
+        blockers=chain_fix.blockers,
     )
 
 

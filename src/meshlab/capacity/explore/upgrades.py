@@ -274,12 +274,14 @@ def _iter_claims_of_disks(topology: Topology, upgrades: Sequence[Upgrade]) -> It
             )
             if is_expanded or not (dates and claim and fills_disk(upgraded, workload, volume)):
                 continue
-            room = min(_get_disk_room(upgraded, upgraded.machine(m), workload, volume) for m in disks)
-            if (size := (claim + room) // GIB * GIB) > claim:
+            claimable = min(
+                _get_claimable_bytes(upgraded, upgraded.machine(m), workload, volume) for m in disks
+            )
+            if (size := (claim + claimable) // GIB * GIB) > claim:
                 yield Upgrade("volume", workload.name, volume, size, max(dates))
 
 
-def _get_disk_room(topology: Topology, machine: Machine, workload: Workload, volume: str) -> float:
+def _get_claimable_bytes(topology: Topology, machine: Machine, workload: Workload, volume: str) -> float:
     """Return the bytes that can be claimed on the disk of a volume before it is nearly full."""
     pods = [(topology.workload(name), count) for name, count in place(topology).pods_on(machine.name).items()]
     disk = find_volume_disk(topology, machine, workload, volume)

@@ -1,6 +1,6 @@
 """Search the variants of a cluster: one for each combination of the values of some dimensions.
 
-The scorer judges them as it does the designs of the chains. This module adds the checks that a search of the chains
+The scorer evaluates them as it does the designs of the chains. This module adds the checks that a search of the chains
 passes by construction: that a variant fits, has prices, lasts until the horizon and passes `check`.
 """
 
@@ -42,7 +42,7 @@ from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
 MAX_CHECKS = 10
 """A check takes as long as dozens of designs, so only the best ones get it."""
 _NOT_CHECKED = f"it was not run, because {MAX_CHECKS} better designs failed it; vary fewer dimensions"
-_MAX_RIVALS = 6
+_MAX_ALTERNATIVES = 6
 _CAPACITY_LIMITS = ("horizon", "n+1")
 
 
@@ -59,7 +59,7 @@ def search_variants(
 ) -> Exploration:
     """Score the variants that ``NAME=VALUE,VALUE`` arguments describe, or a default set of them, and choose one.
 
-    With a `service`, only that and the subjects of the limits are judged. `list_problems` returns why `check` rejects
+    With a `service`, only that and the subjects of the limits count. `list_problems` returns why `check` rejects
     a design, and `price_move` what the move to it adds to each month of the horizon.
 
     Raises
@@ -86,7 +86,7 @@ def search_variants(
     preparation(0, 1, "generating the designs")
     candidates = generate_designs(topology, plan.choices, explicit=bool(stated), fixes=sizing.options)
     sampler = PriceSampler(DEFAULT_SAMPLE_COUNT, measurer.seed, topology=topology)
-    judge = _Judge(
+    variant_scorer = _VariantScorer(
         today=topology, scorer=scorer, measurer=measurer, limits=limits, sizing=sizing, sampler=sampler
     )
     varies_voters = "voters" in plan.choices
@@ -95,7 +95,7 @@ def search_variants(
     voters = {}
     for candidate in candidates:
         steps.begin(candidate.name)
-        design = judge.score(candidate, checks_network=varies_voters)
+        design = variant_scorer.score(candidate, checks_network=varies_voters)
         designs[design.name] = replace(design, moving_usd=price_move(design.topology, sampler))
         if varies_voters:
             voters[design.name] = measure_voters(design.topology, measurer.request_options)
@@ -150,25 +150,9 @@ def _build_scorer(topology: Topology, limits: Limits, measurer: DesignMeasurer, 
         chains = [chain for chain in chains if named.intersection(platform.list_service_members(chain))]
     services = [service] if service else list_distinct_services(running)
     last_day = round(limits.horizon * DAYS_PER_MONTH)
-    scorer = build_scorer(
-        topology=topology,
-        chains=chains,
-        limits=limits,
-        day=day,
-        last_day=last_day,
-        services=services,
-        measurer=measurer,
-    )
+    scorer = build_scorer(topology, chains, limits, day, last_day, services, measurer)
     if any(math.isnan(scorer.score_chain(running, chain).year.failed_fraction) for chain in chains):
-        scorer = build_scorer(
-            topology=topology,
-            chains=(),
-            limits=limits,
-            day=day,
-            last_day=last_day,
-            services=services,
-            measurer=measurer,
-        )
+        scorer = build_scorer(topology, (), limits, day, last_day, services, measurer)
     groups = (group.name for group in topology.users if scorer.weights)
     served = [*measurer.measure_latencies(running), *scorer.weights, *groups]
     if name := next((name for name in scorer.max_p99_s if name not in served), None):
@@ -178,7 +162,7 @@ def _build_scorer(topology: Topology, limits: Limits, measurer: DesignMeasurer, 
 
 
 @dataclass(frozen=True)
-class _Judge:
+class _VariantScorer:
     """Scores a variant of `today`, and adds the requirements that the user does not state."""
 
     today: Topology
@@ -282,9 +266,9 @@ def _conclude(
     recommended = designs[chosen] if chosen else None
     certainty = None
     if recommended:
-        rivals = [design for name, design in frontier.items() if name != chosen and name in eligible]
-        rivals.sort(key=lambda design: abs(design.usd_per_month - recommended.usd_per_month))
-        certainty = assess_certainty(recommended, rivals[:_MAX_RIVALS], today, scorer, seed)
+        alternatives = [design for name, design in frontier.items() if name != chosen and name in eligible]
+        alternatives.sort(key=lambda design: abs(design.usd_per_month - recommended.usd_per_month))
+        certainty = assess_certainty(recommended, alternatives[:_MAX_ALTERNATIVES], today, scorer, seed)
 
     def rate_step(design: ScoredDesign) -> float:
         saved = baseline.failed_fraction - design.failed_fraction

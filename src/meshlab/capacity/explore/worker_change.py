@@ -6,6 +6,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple, cast
 
+import numpy as np
+
 from meshlab.base.messages.sanitize import format_count
 from meshlab.capacity.cost.bill import sample_monthly_total
 from meshlab.capacity.cost.hardware import estimate_purchase, is_bare_metal
@@ -191,8 +193,6 @@ class WorkerChange:
 
 def count_unbilled_capacity(before: Topology, after: Topology, sampler: PriceSampler) -> dict[str, float]:
     """Count the added capacity that looks free in the bill only because its price is unknown."""
-    import numpy as np
-
     sizes = {machine.name: (machine.cores, machine.memory) for machine in before.machines}
     changed_machines = [
         machine for machine in after.machines if sizes.get(machine.name) != (machine.cores, machine.memory)
@@ -213,8 +213,6 @@ def price_changes(
     topology: Topology, changes: Iterable[WorkerChange], sampler: PriceSampler
 ) -> list[WorkerChange]:
     """Return the changes with their price, added capacity and description."""
-    import numpy as np
-
     cost, unpriced = sample_monthly_total(topology, sampler)
     priced_changes = []
     for change in changes:

@@ -82,7 +82,7 @@ def add_workers(topology: Topology, templates: Sequence[Machine]) -> tuple[Topol
     """Add a worker for each template, as `add_worker` does. The workers join their template's groups and firewalls."""
     if not templates:
         return topology, []
-    allocator = _NameAllocator(topology)
+    allocator = NameAllocator(topology)
     host_memory = {
         host.name: sum(m.memory for m in topology.machines_in(host.name)) for host in topology.hosts
     }
@@ -199,7 +199,7 @@ def remove_workers(topology: Topology, names: Collection[str]) -> Topology:
     return with_workloads(topology, moved).without(*names)
 
 
-class _NameAllocator:
+class NameAllocator:
     """Hands out unused names and addresses. Each search continues where the last one with the same start ended."""
 
     def __init__(self, topology: Topology) -> None:

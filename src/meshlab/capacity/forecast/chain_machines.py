@@ -27,7 +27,7 @@ from meshlab.simulate.input_samples import GrowthSampler
 
 _SYSTEM_CORES = 1.0
 _SYSTEM_MEMORY_BYTES = 2 * GIB
-"""The room for Talos and DaemonSets."""
+"""The reserve for Talos and DaemonSets."""
 _MIN_SERVER_CORES, _MIN_SERVER_MEMORY_BYTES = 16, 64 * GIB
 """No smaller server has a bundled price."""
 _TB = 1e12

@@ -56,7 +56,7 @@ class Growth(NamedTuple):
 class ClusterDemand:
     """The pools, exceptions and demand of a cluster, from `day` on. Growth rates are multiplied by `growth_factor`.
 
-    `design` is the cluster as given, and `resolved` is what the table of losses judges. In `topology`, the workloads
+    `design` is the cluster as given, and `resolved` is what the table of losses evaluates. In `topology`, the workloads
     that start later have no pods yet.
     """
 

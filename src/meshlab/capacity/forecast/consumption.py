@@ -131,7 +131,7 @@ def sample_consumption(
     """Yield the consumption of every resource for which the topology or the growth table has data.
 
     `traffic_sampler` samples control-plane traffic, with the same sample count and seed as `sampler`. Without it,
-    what N+1 judges is left out: CPU (including that of WireGuard), memory, and the responses of the chains.
+    what N+1 evaluates is left out: CPU (including that of WireGuard), memory, and the responses of the chains.
     """
     calculator = RequirementCalculator(topology, sampler.day)
     placement = place(topology)

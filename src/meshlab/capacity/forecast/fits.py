@@ -204,7 +204,7 @@ def _check_pending_pods(topology: Topology, placement: Placement) -> Iterator[Fi
             continue
         workload = topology.workload(pending.workload)
         if workload.is_expendable:
-            continue  # a placeholder is meant to stay Pending when its room is needed
+            continue  # a placeholder is meant to stay Pending when its capacity is needed
         desired_pods = len(placement.nodes[workload.name])
         running_pods = placement.running(workload.name)
         for resource in pending.insufficient or ("pods",):

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict, dataclass, replace
 from datetime import date
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.base.units import humanize_size
 from meshlab.capacity.cost.price_sampling import PriceSampler
@@ -18,9 +19,6 @@ from meshlab.model import Estimate, Topology
 from meshlab.model.tables.loading import classify_sources, load_growth_table
 from meshlab.simulate.input_samples import GrowthSampler
 from meshlab.simulate.paths.hops import replace_infinities
-
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
 
 REQUESTS = "requests"
 """The resource whose use is the peak rate of a chain's Service."""

@@ -71,7 +71,7 @@ class PoolHeadroom:
 
     `status` may also be ``single-node``: the pool has one node, and its pods that can run nowhere else are exceptions.
     `requests_date` and `usage_date` are the first days without N+1 by each measure, and `date` is the earlier one.
-    A pool with an `autoscaler` is judged with the nodes that its limits allow.
+    A pool with an `autoscaler` is evaluated with the nodes that its limits allow.
     """
 
     name: str

@@ -208,7 +208,7 @@ def get_system_use(cluster: CompiledCluster, machine: str, resource: str) -> flo
 
 
 def _can_move(template: PodTemplate, placement: Placement) -> bool:
-    """Return whether a pod would be replaced on another node that had room."""
+    """Return whether a pod would be replaced on another node with free capacity."""
     if template.mobility == "none" or not template.workload.evictable:
         return False
     return (

@@ -5,17 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from datetime import date as Date
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from meshlab.model.chains.load import FULL
+from meshlab.model.resolved_design import ResolvedDesign
 from meshlab.simulate.verdict.end_day import find_end_day
+from meshlab.simulate.verdict.finding import Finding
 from meshlab.simulate.verdict.headlines import describe_condition, describe_finding
 from meshlab.simulate.verdict.row import Resource, Status
 from meshlab.simulate.verdict.table import get_loss_table
-
-if TYPE_CHECKING:
-    from meshlab.model.resolved_design import ResolvedDesign
-    from meshlab.simulate.verdict.finding import Finding
 
 REQUEST_LOAD = "request load"
 """The `limited_by` of a pool whose chain loses N+1 capacity."""

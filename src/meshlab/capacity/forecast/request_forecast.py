@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from datetime import date
-from typing import TYPE_CHECKING
 
 import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.capacity.forecast.consumption import ResourceConsumption
 from meshlab.capacity.forecast.forecast import (
@@ -23,9 +23,6 @@ from meshlab.model.resolved_design import resolve
 from meshlab.model.tables.clients import RowSelector
 from meshlab.model.tables.loading import load_growth_table
 from meshlab.simulate.verdict.rates import find_request_limit
-
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
 
 _QUANTILES = (0.001, 0.01, 0.05, 0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 0.95, 0.99, 0.999)
 _SAMPLES = 1001

@@ -18,7 +18,7 @@ ETCD_ROW_SELECTOR = RowSelector("etcd")
 _ASSUMED_USE_DAY = date(2027, 1, 4)
 """The day on which an unmeasured chain is assumed to need its bundled minimums. Renew it together with them."""
 _USED_CORES_SHARE = 0.8
-"""A vendor's minimum number of cores includes room to catch up (estimate)."""
+"""A vendor's minimum number of cores includes a margin to catch up (estimate)."""
 _SELECTOR_WITHOUT_ROWS = RowSelector("(any application)")
 """Stands for all applications that no table names, so that their lookups are shared."""
 

@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+import numpy as np
+from numpy.typing import NDArray
+
+from meshlab.model import Topology
 from meshlab.model.resolved_design import resolve
 from meshlab.model.tables.clients import RowSelector
+from meshlab.simulate.input_samples import GrowthSampler
 from meshlab.simulate.requests.model import ChainRequests, Demand
 from meshlab.simulate.verdict.table import get_loss_table
-
-if TYPE_CHECKING:
-    import numpy as np
-    from numpy.typing import NDArray
-
-    from meshlab.model import Topology
-    from meshlab.simulate.input_samples import GrowthSampler
 
 _GROWTH = "requests-growth"
 

@@ -66,7 +66,7 @@ def count_spare_replicas(demand: ClusterDemand, name: str) -> tuple[int, int] | 
 
 
 def _limit_by_disks(demand: ClusterDemand, workload: Workload, count: int) -> int:
-    """Return how many of `count` further pods have room for their volumes, which the scheduler does not check."""
+    """Return how many of `count` further pods have disk space for their volumes, which the scheduler does not check."""
     topology = demand.topology
     uses_disks = any(
         claim.size and (claim.type == "local" or topology.platform.find_storage(claim))
@@ -76,14 +76,14 @@ def _limit_by_disks(demand: ClusterDemand, workload: Workload, count: int) -> in
         return count
     known = _find_shortages(demand, topology)
 
-    def has_room(added: int) -> bool:
+    def has_capacity(added: int) -> bool:
         unscheduled = workload.unscheduled + added if workload.machines else 0
         larger = replace(workload, replicas=len(workload.bound) + added, unscheduled=unscheduled)
         return (
             added <= count and _find_shortages(demand, topology.with_component(larger)).keys() <= known.keys()
         )
 
-    return count if has_room(count) else _find_largest(has_room)
+    return count if has_capacity(count) else _find_largest(has_capacity)
 
 
 def _find_shortages(demand: ClusterDemand, topology: Topology) -> dict[tuple[str, str], str]:
@@ -115,10 +115,12 @@ def place_chain_replicas(
     return accepted, rejected
 
 
-def _find_largest(has_room: Callable[[int], bool]) -> int:
+def _find_largest(has_capacity: Callable[[int], bool]) -> int:
     """Return the largest count that fits, by doubling and then bisecting. Pod limits make it finite."""
     high = 1
-    while has_room(high):
+    while has_capacity(high):
         high *= 2
-    first_too_large = bisect_left(range(high), True, lo=high // 2 + 1, key=lambda count: not has_room(count))
+    first_too_large = bisect_left(
+        range(high), True, lo=high // 2 + 1, key=lambda count: not has_capacity(count)
+    )
     return first_too_large - 1

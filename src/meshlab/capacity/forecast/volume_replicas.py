@@ -25,7 +25,7 @@ class ReplicaSpace:
     available
         The disk space that local volumes leave.
     unplaced
-        The replicas that no node has room for, given that a node holds one replica of a volume at most.
+        The replicas that no node has space for, given that a node holds one replica of a volume at most.
     missing_replicas
         How many replicas the most replicated volume lacks, because there are too few nodes.
     unsized, assumed
@@ -86,7 +86,7 @@ def _sum_disk_bytes(node: Machine, profile: PlatformProfile) -> float:
 
 
 def _count_unplaced(volumes: list[tuple[float, int]], free_bytes: list[float], is_striped: bool) -> int:
-    """Count the replicas without room, placing the largest volumes first on the emptiest nodes.
+    """Count the replicas without space, placing the largest volumes first on the emptiest nodes.
 
     Storage on raw devices stripes each volume over all nodes, so the result is only 0 or 1.
     """

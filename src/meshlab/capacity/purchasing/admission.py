@@ -99,7 +99,7 @@ def _is_in_range(rule: RequestRule, request: float, limit: float) -> bool:
 
 
 class Quotas:
-    """The room in each ResourceQuota. Patches can be applied in any order, so freed room is not counted."""
+    """The unused part of each ResourceQuota. Patches can be applied in any order, so what they free is not counted."""
 
     def __init__(self, topology: Topology) -> None:
         self._topology = topology

@@ -26,14 +26,14 @@ DEFAULT_HORIZON_S = 90 * 86_400.0
 class Savings:
     """The advice for each workload, and the `change` of the workers that keeps N+1 capacity until `end`.
 
-    `fixed` has both applied. `obstacle` says why there is no change.
+    `fixed` has both applied. `blocker` says why there is no change.
     """
 
     advice: tuple[RequestAdvice, ...]
     change: WorkerChange | None
     fixed: Topology
     end: date
-    obstacle: str = ""
+    blocker: str = ""
 
     @property
     def usd_per_month(self) -> float | None:
@@ -51,7 +51,7 @@ class Savings:
             requests += " (from synthetic usage)"
         if self.change is None:
             advice_text = f". To match their use, {requests}" if changed else ""
-            return f"No saving found on nodes: {self.obstacle}{advice_text}"
+            return f"No saving found on nodes: {self.blocker}{advice_text}"
         usd = self.usd_per_month
         saving = "an unknown amount" if usd is None else f"{usd:,.0f} USD per month"
         first_step = f"{requests}, then " if changed else ""
@@ -73,8 +73,8 @@ def find_savings(
     last_day = count_horizon_days(horizon, day)
     end = day + timedelta(last_day)
     demand = get_shared_demand(ClusterDemand(topology, day, growth))
-    if obstacle := _find_obstacle(demand):
-        return Savings(advice, None, topology, end, obstacle)
+    if blocker := _find_blocker(demand):
+        return Savings(advice, None, topology, end, blocker)
     demands = [demand]
     if maxima := find_replica_maxima(topology):
         demand = ClusterDemand(_scale_to_maximum(demand.design), day, growth)
@@ -89,12 +89,12 @@ def find_savings(
     if pools := tuple(pool for pool in worker_pools if pool not in needed_pools):
         _reduce_workers(search, Goal(pools, domains), demands)
     if search.accepted_change == WorkerChange():
-        obstacle = "every worker is needed for N+1 capacity or holds local data"
+        blocker = "every worker is needed for N+1 capacity or holds local data"
         if shortfalls:
-            obstacle = f"pool {shortfalls[0].pool} needs more capacity by {end}"
+            blocker = f"pool {shortfalls[0].pool} needs more capacity by {end}"
         if maxima:
-            obstacle += f", with {first_few(list(maxima))} at maximum replicas"
-        return Savings(advice, None, topology, end, obstacle)
+            blocker += f", with {first_few(list(maxima))} at maximum replicas"
+        return Savings(advice, None, topology, end, blocker)
     [change] = price_changes(topology, [search.accepted_change], sampler)
     return Savings(advice, change, change.apply(topology), end)
 
@@ -126,7 +126,7 @@ def _scale_to_maximum(topology: Topology) -> Topology:
     return with_workloads(topology, scaled)
 
 
-def _find_obstacle(demand: ClusterDemand) -> str:
+def _find_blocker(demand: ClusterDemand) -> str:
     """Return why the spec cannot show that a worker is unnecessary, or an empty string."""
     headroom = find_headroom(demand, horizon=0.0)
     if headroom.disconnected:
@@ -141,10 +141,10 @@ def _find_obstacle(demand: ClusterDemand) -> str:
 def _reduce_workers(search: FixSearch, goal: Goal, demands: list[ClusterDemand]) -> None:
     """Accept the best removal, and then the best smaller types for the workers that remain."""
 
-    def is_harmless(change: WorkerChange) -> bool:
-        return all(is_harmless_for(demand, change) for demand in demands)
+    def is_safe(change: WorkerChange) -> bool:
+        return all(is_safe_for(demand, change) for demand in demands)
 
-    def is_harmless_for(demand: ClusterDemand, change: WorkerChange) -> bool:
+    def is_safe_for(demand: ClusterDemand, change: WorkerChange) -> bool:
         """Analyse the result from the start: it must not survive only because more of its pods are exceptions."""
         result = ClusterDemand(
             search.accepted_change.followed_by(change).apply(demand.design), demand.day, demand.growth_factor
@@ -166,12 +166,12 @@ def _reduce_workers(search: FixSearch, goal: Goal, demands: list[ClusterDemand])
         )
 
     removals = search.build_catalogue(goal).iter_removals(_list_protected_nodes(search.demand))
-    if change := search.find_reduction(removals, goal, is_harmless):
+    if change := search.find_reduction(removals, goal, is_safe):
         search.accept(change)
     catalogue = search.build_catalogue(
         goal, lambda machine: machine.role == "worker" and not _has_instance_store(machine)
     )
-    if change := search.find_reduction(catalogue.iter_cheaper_sizes(), goal, is_harmless):
+    if change := search.find_reduction(catalogue.iter_cheaper_sizes(), goal, is_safe):
         search.accept(change)
 
 

@@ -19,12 +19,12 @@ from meshlab.base.messages.warning_note import WarningNote
 from meshlab.capacity.cost.bill import compute_monthly_total, iter_bill_lines
 from meshlab.capacity.cost.hardware import is_bare_metal
 from meshlab.capacity.cost.lead_times import count_lead_days, count_sync_days
-from meshlab.capacity.cost.line import HOURS_PER_MONTH
 from meshlab.capacity.cost.offers import is_rented
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.chain_changes import MIN_DAYS_BETWEEN_ORDERS, UPGRADE_KINDS
 from meshlab.capacity.explore.chain_fix import ChainStep
 from meshlab.capacity.explore.fix_search import Goal, check_change
+from meshlab.capacity.explore.measures import DAYS_PER_MONTH
 from meshlab.capacity.explore.pod_limits import schedule_limits
 from meshlab.capacity.explore.sizing import Sizing, get_shared_demand, is_left_to_autoscalers
 from meshlab.capacity.explore.upgrades import Upgrade
@@ -40,7 +40,6 @@ from meshlab.model.scheduling.redundancy import first_few
 from meshlab.simulate.input_samples import CONFIDENCE, DEFAULT_SAMPLE_COUNT
 from meshlab.simulate.verdict.row import LossRow
 
-_DAYS_PER_MONTH = HOURS_PER_MONTH / 24
 _LEAD_TIME_KINDS = {"uplink": "uplink", "volume": "cloud", "quota": "cloud", "measured": "server"}
 _MIN_EXTRA_SHARE = 0.02
 _MIN_ORDERS, _MAX_ORDERS = 4, 24
@@ -136,7 +135,7 @@ class Schedule:
     has_planned_workloads: bool = False
     urgent: Order | None = None
     """The order for what fails first."""
-    obstacle: str = ""
+    blocker: str = ""
     """What to do instead, if no order helps the chain that fails first."""
 
     @property
@@ -177,7 +176,7 @@ class Schedule:
         usd_days = sum(
             (end - start).days * (first + last) / 2 for start, end, first, last in self.iter_periods()
         )
-        return usd_days / _DAYS_PER_MONTH + self.usd_prepaid
+        return usd_days / DAYS_PER_MONTH + self.usd_prepaid
 
     @property
     def budget_date(self) -> date | None:
@@ -216,7 +215,7 @@ class Schedule:
     def next_order(self) -> str:
         """What to do about whatever fails first, as a sentence; empty if there is nothing."""
         if (order := self.urgent) is None:
-            return self.obstacle
+            return self.blocker
         # If another order is due earlier, this one is only its chain's next step.
         is_first = all(other.is_automatic or other.order_by >= order.order_by for other in self.orders)
         subject = "" if is_first else f" for {order.chain or 'this'}"
@@ -311,7 +310,7 @@ def build_schedule(
     design = sizing.demand.design
     today = compute_monthly_total(resolve(design, day).topology, sampler)
     start_days = (count_days_until(workload.starts, day) for workload in design.all_workloads)
-    urgent, obstacle = _choose_next_step(sizing, orders)
+    urgent, blocker = _choose_next_step(sizing, orders)
     return Schedule(
         day,
         sizing.end,
@@ -325,7 +324,7 @@ def build_schedule(
         is_priced_today=not today.missing,
         has_planned_workloads=any(0 < days <= sizing.last_day for days in start_days),
         urgent=urgent,
-        obstacle=obstacle,
+        blocker=blocker,
     )
 
 
@@ -342,11 +341,11 @@ def _choose_next_step(sizing: Sizing, orders: Sequence[Order]) -> tuple[Order | 
     overload = headroom.overloads[0]
     row = overload.finding.deciding_row
     assert row is not None
-    for obstacle in sizing.obstacles:
-        is_no_larger = (obstacle.row.loss.level or 0) <= (row.loss.level or 0)
-        is_no_later = obstacle.day <= (overload.date or overload.earliest)
-        if obstacle.row.service == row.service and is_no_larger and is_no_later:
-            return None, obstacle.describe(sizing.day)
+    for blocker in sizing.blockers:
+        is_no_larger = (blocker.row.loss.level or 0) <= (row.loss.level or 0)
+        is_no_later = blocker.day <= (overload.date or overload.earliest)
+        if blocker.row.service == row.service and is_no_larger and is_no_later:
+            return None, blocker.describe(sizing.day)
     own = [order for order in orders if order.chain == overload.workload]
     exact = [order for order in orders if _removes_bottleneck(order, row)]
     return _find_first_due(exact or own or orders), ""
@@ -426,7 +425,7 @@ def _compute_prepaid(order: Order, end: date, sampler: PriceSampler) -> float:
     """Return the part of a purchase that the bills until `end` do not contain as depreciation."""
     purchase = order.change.purchase - order.change.setup
     monthly = min(max(order.change.monthly or 0.0, 0.0), purchase / sampler.get_median_price("server-life"))
-    depreciation = monthly * (end - order.needed_by).days / _DAYS_PER_MONTH
+    depreciation = monthly * (end - order.needed_by).days / DAYS_PER_MONTH
     return order.change.setup + max(purchase - depreciation, 0.0)
 
 
@@ -509,7 +508,7 @@ def _split(change: WorkerChange, max_batches: int) -> list[WorkerChange]:
 
 
 def _interleave_locations(machines: Sequence[Machine]) -> list[Machine]:
-    """Order new workers so that every zone and host gets its share at the same pace."""
+    """Order new workers so that every zone and host gets its share at the same rate."""
     totals = Counter((machine.place, machine.host) for machine in machines)
     counts: Counter[tuple[str, str]] = Counter()
     ranked = []

@@ -4,8 +4,7 @@ Start with `compute_answers`, which runs the analyses, and `capacity_plan`, whic
 """
 
 from meshlab.capacity.report.answers import STEPS, Answers, compute_answers
-from meshlab.capacity.report.build import capacity_plan
-from meshlab.capacity.report.chapters.signed import Signature
+from meshlab.capacity.report.build import Signature, capacity_plan
 from meshlab.capacity.report.document import Report, Sentence, Table, numbered
 from meshlab.capacity.report.pages import html, markdown
 

@@ -15,7 +15,7 @@ from meshlab.capacity.progress import Progress, StepCounter, with_ticks
 from meshlab.capacity.purchasing.savings import Savings, find_savings
 from meshlab.capacity.purchasing.schedule import Schedule, build_schedule
 from meshlab.capacity.report.dates import Runout, runouts
-from meshlab.capacity.report.harms import Harm, list_harms
+from meshlab.capacity.report.failure_causes import Impact, list_impacts
 from meshlab.capacity.report.promises import GroupPromise, list_promises
 from meshlab.model import Topology
 from meshlab.model.resolved_design import ResolvedDesign, resolve
@@ -60,7 +60,7 @@ class Answers:
     schedule: Schedule
     savings: Savings
     chains: tuple[ChainSummary, ...]
-    harms: tuple[Harm, ...]
+    impacts: tuple[Impact, ...]
     promises: tuple[GroupPromise, ...]
 
     @property
@@ -178,7 +178,7 @@ def compute_answers(
         schedule=schedule,
         savings=savings,
         chains=summarize_chains(spec, day, growth, services),
-        harms=list_harms(topology, day, services, estimate_yearly_requests(topology, services)),
+        impacts=list_impacts(topology, day, services, estimate_yearly_requests(topology, services)),
         promises=list_promises(get_loss_table(design.upgraded), services),
     )
     steps.end()

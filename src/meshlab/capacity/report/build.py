@@ -1,7 +1,10 @@
 """Assemble a capacity plan from the results of the analyses."""
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from datetime import date
 
+from meshlab.base.messages.sanitize import format_count
+from meshlab.base.version import __version__
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
 from meshlab.capacity.report.chapters import (
@@ -19,10 +22,22 @@ from meshlab.capacity.report.chapters import (
 )
 from meshlab.capacity.report.chapters.methods import METHODS
 from meshlab.capacity.report.chapters.risks import rank_risks
-from meshlab.capacity.report.chapters.signed import Signature, format_unsigned_header
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import TextTable, build_row
 from meshlab.capacity.report.document import Figure, Line, Number, Report, Section, Sentence, Table, numbered
+
+
+@dataclass(frozen=True)
+class Signature:
+    """The date of a plan and, optionally, its author."""
+
+    day: date
+    author: str = ""
+
+    def line(self) -> str:
+        """Return the line for the plan's header."""
+        author = f" by {self.author}" if self.author else ""
+        return f"{self.day.day} {self.day:%B %Y}, prepared{author} with meshlab {__version__}"
 
 
 def capacity_plan(
@@ -101,7 +116,7 @@ def capacity_plan(
         sections=sections,
         methods={key: method for key, method in METHODS.items() if key in used_methods},
         sources=sources.cited,
-        signed=signed.line() if signed else format_unsigned_header(),
+        signed=signed.line() if signed else f"Prepared with meshlab {__version__}",
         summary=opening,
     )
 
@@ -148,10 +163,10 @@ def _build_comparison_section(comparison: TextTable, sources: Sources) -> Sectio
 def _build_design_section(results: Answers, sources: Sources) -> Section:
     topology = results.topology
     text = (
-        f"{formatting.counted(len(topology.control_plane), 'control-plane node')} and "
-        f"{formatting.counted(len(topology.workers), 'worker')} "
+        f"{format_count(len(topology.control_plane), 'control-plane node')} and "
+        f"{format_count(len(topology.workers), 'worker')} "
         f"in {formatting.join_names([site.name for site in topology.sites])}, "
-        f"running {formatting.counted(len(topology.all_workloads), 'workload')}."
+        f"running {format_count(len(topology.all_workloads), 'workload')}."
     )
     description = Sentence(numbered(text, sources.get_count_basis()))
     return Section("Cluster design", (description, Figure("design", ("Machines and network links",))))

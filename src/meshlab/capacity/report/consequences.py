@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from enum import Enum
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from meshlab.review import Finding
+from meshlab.review import Finding
 
 
 class Consequence(Enum):
-    """The kinds of harm, worst first. The values are shown to the user."""
+    """The kinds of consequence, worst first. The values are shown to the user."""
 
     BROKEN = "Does not work today"
     FAILED_REQUESTS = "Failed requests"

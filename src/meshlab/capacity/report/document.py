@@ -30,7 +30,7 @@ from meshlab.capacity.report.consequences import Consequence
 from meshlab.model.tables.loading import SourceDocument
 
 if TYPE_CHECKING:
-    from meshlab.capacity.purchasing.ledger import LedgerEntry
+    from meshlab.capacity.purchasing.bill_steps import BillStep
 
 __all__ = [
     "Basis",
@@ -168,9 +168,9 @@ class Summary:
     verdicts: tuple[Verdict, ...] = ()
     chains: Table | None = None
     """One row for each blockchain workload."""
-    ledger: tuple[LedgerEntry, ...] = ()
+    bill_steps: tuple[BillStep, ...] = ()
     orders: Table | None = None
-    """The `ledger` as text."""
+    """The `bill_steps` as text."""
     money: tuple[Line, ...] = ()
     """The total, the budget, and what qualifies the orders."""
     bill_parts: Mapping[str, int] = field(default_factory=dict, hash=False)

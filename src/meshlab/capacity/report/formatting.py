@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.messages.sanitize import format_count, join_truncated
 from meshlab.base.units import humanize_duration, humanize_size
 from meshlab.model import Estimate
 
@@ -90,7 +90,7 @@ def span(seconds: float) -> str:
     """Format a planning horizon, in months if it is a whole number of them."""
     months = seconds / (YEAR / 12)
     if months >= 1 and abs(months - round(months)) < 0.05:
-        return counted(round(months), "month")
+        return format_count(round(months), "month")
     return years(seconds / 86_400)
 
 
@@ -108,11 +108,6 @@ def quantity(low: float, mid: float, high: float, unit: str) -> str:
 
 def _format_number(value: float) -> str:
     return f"{value:,.0f}" if abs(value) >= 1000 else f"{value:.3g}"
-
-
-def counted(count: int, noun: str) -> str:
-    """Format a count with its noun in the singular or plural."""
-    return f"{count} {noun}" if count == 1 else f"{count:,} {noun}s"
 
 
 def count_others(count: int) -> str:

@@ -5,17 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
-from typing import TYPE_CHECKING
 
+from meshlab.simulate.availability import ServiceAvailability
 from meshlab.simulate.availability.chains.year import ChainYear, FailedShares
 from meshlab.simulate.availability.exact.promise import MONTH_S, compute_budget
 from meshlab.simulate.availability.exact.services import availability
-
-if TYPE_CHECKING:
-    from meshlab.simulate.availability import ServiceAvailability
-    from meshlab.simulate.verdict.losses import Loss
-    from meshlab.simulate.verdict.row import LossRow
-    from meshlab.simulate.verdict.table import LossTable
+from meshlab.simulate.verdict.losses import Loss
+from meshlab.simulate.verdict.row import LossRow
+from meshlab.simulate.verdict.table import LossTable
 
 OBJECTIVES = (0.99999, 0.9999, 0.9995, 0.999, 0.995, 0.99, 0.98, 0.95)
 MAX_MISS_PROBABILITY = 0.05

@@ -10,8 +10,8 @@ def format_summary(summary: Summary, *, brief: bool = False) -> list[str]:
     The most important entries come first. A heading is part of the entry below it, so the list can end anywhere.
     """
     lines = [to_plain_text(line) for line in (*summary.headline, *summary.context)]
-    if summary.ledger:
-        lines += [f"  {line}" for line in list_order_lines(summary.ledger)]
+    if summary.bill_steps:
+        lines += [f"  {line}" for line in list_order_lines(summary.bill_steps)]
     lines += [f"  {to_plain_text(line)}" for line in summary.money]
     if summary.bill:
         *parts, total = (f"{name} {usd:,}" for name, usd in summary.bill_parts.items())

@@ -1,7 +1,7 @@
 """Search the designs of a cluster's chains for the fewest failed requests and the lowest latency for the money.
 
 Each chain is searched alone (`local_search`), and the results are combined (`combining`). The best combinations are
-then built as whole clusters and judged again, so every figure in the result is that of a cluster that can be saved.
+then built as whole clusters and evaluated again, so every figure in the result is that of a cluster that can be saved.
 
 A layout says on which servers one chain's replicas run, and a trial is a layout with its score. A step is one change of
 a layout. The promise is the availability and latency that the user requires. The frontier is the Pareto front over
@@ -58,7 +58,7 @@ _MAX_FINALISTS = 60
 _FINALISTS_AT_BUDGET = 4
 _CHEAPEST_FINALISTS = 4
 _MAX_STEPS = 5
-_MAX_RIVALS = 6
+_MAX_ALTERNATIVES = 6
 """Of each kind: the nearest designs of the frontier, and those that differ in one chain."""
 _FREE, _PAID, _SAVES_NOTHING = range(3)
 
@@ -224,15 +224,15 @@ class _Search:
         self._progress.begin("the next step")
         steps = self._find_steps(results)
         self._progress.begin("uncertain inputs")
-        recommended, certainty, rivals = None, None, []
+        recommended, certainty, alternatives = None, None, []
         if layouts is not None:
             recommended = frontier[layouts]
             others = (d for key, d in frontier.items() if key != layouts and _is_eligible(key, results))
             nearest = sorted(others, key=lambda design: abs(design.usd_per_month - recommended.usd_per_month))
-            rivals = self._find_rivals(results, layouts, recommended, frontier)
+            alternatives = self._find_alternatives(results, layouts, recommended, frontier)
             certainty = assess_certainty(
                 recommended=recommended,
-                rivals=[*nearest[:_MAX_RIVALS], *rivals],
+                alternatives=[*nearest[:_MAX_ALTERNATIVES], *alternatives],
                 today=today,
                 scorer=scorer,
                 seed=self._seed,
@@ -249,7 +249,7 @@ class _Search:
             recommended=recommended,
             certainty=certainty,
             steps=tuple(steps),
-            rivals=tuple(rivals),
+            alternatives=tuple(alternatives),
             scorer=scorer,
             limits=self._limits,
             layout_count=sum(len(result.trials) for result in results),
@@ -379,7 +379,7 @@ class _Search:
         )
         return new - old + after.moving_usd - before.moving_usd
 
-    def _find_rivals(
+    def _find_alternatives(
         self,
         results: Sequence[ChainTrials],
         layouts: tuple[Layout, ...],
@@ -398,13 +398,13 @@ class _Search:
                 # A layout with nearly the same result mostly has the same causes, and would never win clearly.
                 if extra > MATERIAL and self._get_extra_usd(chosen, trial, layouts) <= spare_usd:
                     extra_failed[(*layouts[:index], trial.layout, *layouts[index + 1 :])] = extra
-        # One rival is kept for each band of failed requests, `MATERIAL` wide.
+        # One alternative is kept for each band of failed requests, `MATERIAL` wide.
         by_result = {
-            round(math.log1p(extra) / MATERIAL): rival
-            for rival, extra in extra_failed.items()
-            if rival not in frontier
+            round(math.log1p(extra) / MATERIAL): alternative
+            for alternative, extra in extra_failed.items()
+            if alternative not in frontier
         }
-        designs = self._build_all(by_result[key] for key in sorted(by_result)[:_MAX_RIVALS]).values()
+        designs = self._build_all(by_result[key] for key in sorted(by_result)[:_MAX_ALTERNATIVES]).values()
         return [_with_name(design, f"rival-{number}") for number, design in enumerate(designs, 1)]
 
 

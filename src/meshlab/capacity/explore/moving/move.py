@@ -7,14 +7,12 @@ from functools import cached_property
 from meshlab.capacity.cost.bill import compute_monthly_total
 from meshlab.capacity.cost.hardware import estimate_purchase
 from meshlab.capacity.cost.lead_times import count_lead_days
-from meshlab.capacity.cost.line import HOURS_PER_MONTH
 from meshlab.capacity.cost.payback import compute_payback_months
 from meshlab.capacity.cost.price_sampling import PriceSampler
+from meshlab.capacity.explore.measures import DAYS_PER_MONTH
 from meshlab.capacity.explore.moving.stages import Transition, list_transitions
 from meshlab.model import Machine, Topology
 from meshlab.model.resolved_design import resolve
-
-_DAYS_PER_MONTH = HOURS_PER_MONTH / 24
 
 
 @dataclass(frozen=True)
@@ -50,7 +48,7 @@ class Stage:
         if transition.vacated:
             returned = transition.after.without(*transition.vacated)
             rent = self.usd_per_month - _compute_bill(returned, self.day, self.sampler)
-            usd += rent * transition.sync_days / _DAYS_PER_MONTH
+            usd += rent * transition.sync_days / DAYS_PER_MONTH
         return usd
 
 

@@ -7,8 +7,8 @@ because Omni wipes a machine before it applies a spec that lacks it.
 A chain goes from its old replicas to its new ones in one stage. With a stage for each replica, it would pass through
 layouts that survive more than the chosen one, and `check` refuses to give up that protection.
 
-A server that gets other clients loses its data. So its replica first moves to a temporary copy, a "stand-in", and then
-back. Of chains that swap servers, one waits on stand-ins until the others have moved.
+A server that gets other clients loses its data. So its replica first moves to a temporary copy, and then back.
+Of chains that swap servers, one waits on temporary servers until the others have moved.
 """
 
 import math
@@ -76,8 +76,10 @@ def _iter_designs(today: Topology, chosen: Topology) -> Iterator[tuple[Topology,
     while waiting:
         role = min(waiting, key=lambda role: bool(_list_occupied_servers(today, chosen, role, waiting)))
         if occupied := _list_occupied_servers(today, chosen, role, waiting):
-            stocked, stand_ins = _add_stand_ins(today, chosen, occupied)
-            parked = _move_replicas(_restore_machines(chosen, stocked, stand_ins.values()), role, stand_ins)
+            stocked, temporaries = _add_temporary_servers(today, chosen, occupied)
+            parked = _move_replicas(
+                _restore_machines(chosen, stocked, temporaries.values()), role, temporaries
+            )
             yield from _iter_designs(today, parked)
             yield from _iter_designs(parked, chosen)
             return
@@ -90,10 +92,10 @@ def _iter_designs(today: Topology, chosen: Topology) -> Iterator[tuple[Topology,
         vacated = tuple(m.name for m in today.machines if m.name in leaving and m.name not in chosen)
         arrived, days = _build_partial(today, chosen, pending), sync_days[role]
         if switched := _list_switched_servers(today, chosen, role):
-            stocked, stand_ins = _add_stand_ins(today, chosen, switched)
-            names = tuple(stand_ins.values())
+            stocked, temporaries = _add_temporary_servers(today, chosen, switched)
+            names = tuple(temporaries.values())
             detour = _restore_machines(_build_partial(today, chosen, pending, vacated), stocked, names)
-            yield _move_replicas(detour, role, stand_ins), days
+            yield _move_replicas(detour, role, temporaries), days
             yield _restore_machines(arrived, stocked, names), days
         elif days and vacated:
             yield _build_partial(today, chosen, pending, vacated), days
@@ -120,15 +122,15 @@ def _list_switched_servers(today: Topology, chosen: Topology, role: str) -> list
     return [name for name in new if name in old and new[name] != old[name]]
 
 
-def _add_stand_ins(
+def _add_temporary_servers(
     today: Topology, chosen: Topology, servers: Collection[str]
 ) -> tuple[Topology, dict[str, str]]:
     """Return a design with a copy of each server, and the copies' names. Neither design uses these names."""
     design = _restore_machines(chosen, today, [m.name for m in today.machines if m.name not in chosen])
-    stand_ins = {}
+    temporaries = {}
     for name in servers:
-        design, stand_ins[name] = add_server(design, design.machine(name))
-    return design, stand_ins
+        design, temporaries[name] = add_server(design, design.machine(name))
+    return design, temporaries
 
 
 def _move_replicas(design: Topology, role: str, targets: Mapping[str, str]) -> Topology:

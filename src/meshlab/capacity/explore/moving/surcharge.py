@@ -5,7 +5,7 @@ from datetime import date
 import numpy as np
 
 from meshlab.capacity.cost.bill import iter_bill_lines
-from meshlab.capacity.cost.line import HOURS_PER_MONTH
+from meshlab.capacity.cost.line import HOURS_PER_MONTH, sum_lines
 from meshlab.capacity.cost.offers import sum_setup_fees
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore.moving.move import plan_move
@@ -30,4 +30,4 @@ def estimate_moving_usd(
 
 def _sum_depreciation(design: Topology, sampler: PriceSampler) -> float:
     lines = (line for line in iter_bill_lines(design, sampler) if line.is_depreciation)
-    return float(np.median(sum((line.monthly for line in lines), start=sampler.zeros())))
+    return float(np.median(sum_lines(lines, sampler)))

@@ -1,1 +1,1 @@
-"""Judge the candidates of every design search: their scores, their frontier, and the one to recommend."""
+"""Evaluate the candidates of every design search: their scores, their frontier, and the one to recommend."""

@@ -9,17 +9,15 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.capacity.explore.measures import NEGLIGIBLE_DOWNTIME, is_worse
 from meshlab.capacity.explore.scoring.scores import NO_WORSE, ScoredDesign, Scorer, Shortfall
 from meshlab.simulate.availability.uncertain_inputs import Draws, InputSampler, Measurement
 from meshlab.simulate.verdict.row import Status
-
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
 
 DRAWS = 1_500
 MATERIAL = 0.05
@@ -78,7 +76,7 @@ def get_figures(design: ScoredDesign, today: ScoredDesign, scorer: Scorer) -> Fi
     pairs = {chain: (score, today.chains[chain]) for chain, score in design.chains.items()}
     shortfall = sum(scorer.find_shortfall(chain, new, old) for chain, (new, old) in pairs.items())
     sacrificed = scorer.list_sacrificed_services(design, today)
-    harms_a_chain = any(
+    worsens_a_chain = any(
         new.is_less_reliable_than(old) or new.list_slower_groups(old) for new, old in pairs.values()
     )
     return Figures(
@@ -87,7 +85,7 @@ def get_figures(design: ScoredDesign, today: ScoredDesign, scorer: Scorer) -> Fi
         p99_s=design.p99_s,
         keeps_promise=design.keeps_promise,
         shortfall=shortfall + len(sacrificed) * Shortfall.WORSE,
-        is_worse=harms_a_chain or bool(sacrificed),
+        is_worse=worsens_a_chain or bool(sacrificed),
         moving_usd=design.moving_usd,
         downtime=sum(design.downtimes.values()),
     )
@@ -96,12 +94,12 @@ def get_figures(design: ScoredDesign, today: ScoredDesign, scorer: Scorer) -> Fi
 def describe_rule(design: ScoredDesign, today: ScoredDesign, scorer: Scorer) -> str:
     """Return why `choose` chose a design. It claims only what is true of that design."""
     misses_requirement = get_figures(design, today, scorer).shortfall
-    judged = " or ".join(
+    subjects = " or ".join(
         noun for noun, names in (("chain", scorer.weights), ("service", scorer.services)) if names
     )
     if scorer.has_promise:
         rule = "it is the cheapest that keeps the promise"
-        return rule if misses_requirement else f"{rule} and makes no other {judged or 'service'} worse"
+        return rule if misses_requirement else f"{rule} and makes no other {subjects or 'service'} worse"
     if not scorer.weights:
         best = "has the least downtime within the budget" if scorer.has_limits else "is the cheapest"
         rule = f"it {best} of those that are not rejected"
@@ -112,7 +110,7 @@ def describe_rule(design: ScoredDesign, today: ScoredDesign, scorer: Scorer) -> 
     if misses_requirement:
         return "it comes closest to N+1 capacity for every chain without making one worse"
     spare = "has N+1 capacity" if design.n_plus_one is Status.HOLDS else "may have N+1 capacity"
-    return f"it is the cheapest, with the price of moving, that {spare} and makes no {judged} worse for any users"
+    return f"it is the cheapest, with the price of moving, that {spare} and makes no {subjects} worse for any users"
 
 
 def choose(designs: Sequence[Figures], budget: float, has_promise: bool) -> int | None:
@@ -138,7 +136,7 @@ def choose(designs: Sequence[Figures], budget: float, has_promise: bool) -> int 
 
 
 class DesignSampler:
-    """Draws the failures of the designs that one scorer has judged. All get the same draws of the inputs."""
+    """Draws the failures of the designs that one scorer has evaluated. All get the same draws of the inputs."""
 
     def __init__(self, scorer: Scorer, seed: int) -> None:
         self.inputs = InputSampler(DRAWS, seed)
@@ -185,7 +183,7 @@ class DesignSampler:
 
 def assess_certainty(
     recommended: ScoredDesign,
-    rivals: Sequence[ScoredDesign],
+    alternatives: Sequence[ScoredDesign],
     today: ScoredDesign,
     scorer: Scorer,
     seed: int,
@@ -193,11 +191,15 @@ def assess_certainty(
     """Choose again for each draw of the failure rates, the repair times and the request limits."""
     sampler = DesignSampler(scorer, seed)
     own = sampler.list_figures(recommended, today)
-    contenders = [rival for rival in rivals if _can_win(get_figures(rival, today, scorer), own, scorer)]
+    contenders = [
+        alternative
+        for alternative in alternatives
+        if _can_win(get_figures(alternative, today, scorer), own, scorer)
+    ]
     designs = (recommended, *contenders)
-    draws = [own, *(sampler.list_figures(rival, today) for rival in contenders)]
+    draws = [own, *(sampler.list_figures(alternative, today) for alternative in contenders)]
     wins = np.zeros(DRAWS, bool)
-    defeats = dict.fromkeys((rival.name for rival in rivals), 0)
+    defeats = dict.fromkeys((alternative.name for alternative in alternatives), 0)
     for draw, figures in enumerate(zip(*draws, strict=True)):
         winner = choose(figures, scorer.budget, scorer.has_promise)
         wins[draw] = winner is not None and _is_as_good(figures[0], figures[winner])
@@ -205,7 +207,7 @@ def assess_certainty(
             defeats[designs[winner].name] += 1
     gains = sampler.find_gains(recommended, today)
     runner_up = max(defeats, key=lambda name: defeats[name]) if any(defeats.values()) else ""
-    certainty = Certainty(float(wins.mean()), float(gains.mean()), len(rivals), runner_up)
+    certainty = Certainty(float(wins.mean()), float(gains.mean()), len(alternatives), runner_up)
     if certainty.wins < SETTLED:
         return add_measurement(certainty, wins, sampler.inputs.measurable)
     if claims_gain(recommended, today) and certainty.gains < SETTLED:
@@ -213,14 +215,14 @@ def assess_certainty(
     return certainty
 
 
-def _can_win(rival: Figures, draws: Sequence[Figures], scorer: Scorer) -> bool:
-    """Return whether a rival's draws are worth their time. Where the cheapest wins, a dearer one only stands in."""
-    if rival.usd > scorer.budget:
+def _can_win(alternative: Figures, draws: Sequence[Figures], scorer: Scorer) -> bool:
+    """Return whether an alternative is worth its draws. Where the cheapest wins, a dearer one is only a fallback."""
+    if alternative.usd > scorer.budget:
         return False
     if scorer.has_limits and not scorer.has_promise:
         return True
-    needs_stand_in = sum(draw.keeps_promise for draw in draws) < SETTLED * len(draws)
-    return needs_stand_in or rival.total_usd <= draws[0].total_usd + _PRICE_TIE_USD
+    needs_fallback = sum(draw.keeps_promise for draw in draws) < SETTLED * len(draws)
+    return needs_fallback or alternative.total_usd <= draws[0].total_usd + _PRICE_TIE_USD
 
 
 def claims_gain(design: ScoredDesign, today: ScoredDesign) -> bool:

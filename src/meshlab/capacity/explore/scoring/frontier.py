@@ -1,4 +1,4 @@
-"""Select the frontier of scored designs: the Pareto front over the bill and all that the scorer judges."""
+"""Select the frontier of scored designs: the Pareto front over the bill and all that the scorer evaluates."""
 
 import math
 from collections.abc import Container, Mapping

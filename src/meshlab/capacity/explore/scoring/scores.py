@@ -1,6 +1,6 @@
 """Score a design in its owner's terms: failed requests, each user group's p99, and the bill.
 
-A service that is not a chain, such as the Kubernetes API, is judged by its downtime and the p99 of its requests.
+A service that is not a chain, such as the Kubernetes API, is evaluated by its downtime and the p99 of its requests.
 
 The promise is what the user requires: a share of requests that succeed, and a highest p99.
 """
@@ -45,6 +45,15 @@ _GROUP_P99_EXPONENT = 0.1
 def is_slower(p99_s: float, other_s: float) -> bool:
     """Return whether a p99 exceeds another by enough to count against a design."""
     return p99_s > other_s * _SAME_P99
+
+
+def find_slowest_p99s(years: Iterable[YearlyRequests]) -> dict[str, float]:
+    """Return, for each group of users, the highest p99 in seconds that any of the chains has."""
+    slowest: dict[str, float] = {}
+    for year in years:
+        for group, p99_s in year.p99_by_group.items():
+            slowest[group] = max(p99_s, slowest.get(group, 0.0))
+    return slowest
 
 
 def rate_groups(p99s_by_chain: Iterable[Mapping[str, float]]) -> tuple[float, ...]:
@@ -120,7 +129,7 @@ class ScoredDesign:
     usd_range
         The 90 % interval of the bill.
     downtimes, latencies
-        The unavailability of each judged service that is not among the `chains`, and each judged request type.
+        The unavailability of each evaluated service that is not among the `chains`, and each evaluated request type.
     failed_fraction
         The share of the requests to the chains that fails. Without chains, it is the `worst_service`'s downtime.
     violations
@@ -170,11 +179,7 @@ class ScoredDesign:
     @cached_property
     def p99_by_group(self) -> dict[str, float]:
         """For each group of users, the p99 in seconds of its slowest chain."""
-        slowest: dict[str, float] = {}
-        for score in self.chains.values():
-            for group, p99_s in score.year.p99_by_group.items():
-                slowest[group] = max(p99_s, slowest.get(group, 0.0))
-        return slowest
+        return find_slowest_p99s(score.year for score in self.chains.values())
 
     @property
     def p99_s(self) -> float:
@@ -201,7 +206,7 @@ class Scorer:
     Attributes
     ----------
     weights
-        Each judged chain's share of the requests.
+        Each evaluated chain's share of the requests.
     levels
         The largest loss that each chain survives in the current design.
     min_success
@@ -211,7 +216,7 @@ class Scorer:
     budget
         The highest bill in USD per month; infinite without a budget.
     services
-        The other services that are judged.
+        The other services that are evaluated.
     measurer
         Measures the request types; None if the designs do not differ in them.
     """
@@ -304,7 +309,7 @@ class Scorer:
         p99s = {kind: latency.p99.value for kind, latency in design.latencies.items()}
         p99s |= design.p99_by_group | {chain: score.year.p99_s for chain, score in design.chains.items()}
         for name, maximum in self.max_p99_s.items():
-            # A group of users that calls none of the judged chains gets the p99 of the slowest.
+            # A group of users that calls none of the evaluated chains gets the p99 of the slowest.
             if (p99_s := p99s.get(name, design.p99_s)) > maximum:
                 wait = (
                     humanize_duration(p99_s)
@@ -334,7 +339,7 @@ class Scorer:
         return year.failed_fraction <= self.get_max_failed(chain) and self.is_fast_enough(chain, year)
 
     def find_shortfall(self, chain: str, score: ChainScore, today: ChainScore) -> Shortfall:
-        """Return how a chain misses the requirements that the user does not state. Other chains never excuse it."""
+        """Return how a chain misses the requirements that the user does not state. No other chain offsets that."""
         if self.has_promise:
             return Shortfall.WORSE if self._is_sacrificed(chain, score, today) else Shortfall.NONE
         if self.has_limits:

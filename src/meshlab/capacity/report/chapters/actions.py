@@ -1,7 +1,4 @@
-"""The section that lists the recommended changes, with their reasons and prices.
-
-A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
-"""
+"""The section that lists the recommended changes, with their reasons and prices."""
 
 from collections.abc import Iterator, Sequence
 

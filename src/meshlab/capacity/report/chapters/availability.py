@@ -1,15 +1,12 @@
-"""The sections on the availability of each service and on the quorum margin of each Raft group.
-
-A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
-"""
+"""The sections on the availability of each service and on the quorum margin of each Raft group."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from itertools import islice
-from typing import TYPE_CHECKING
 
 from meshlab.base.messages.sanitize import join_truncated
+from meshlab.capacity.advise import Advice
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
 from meshlab.capacity.report.chapters.sources import Sources
@@ -24,7 +21,8 @@ from meshlab.capacity.report.document import (
     Table,
     numbered,
 )
-from meshlab.simulate.availability import availability_notes
+from meshlab.simulate.availability import ServiceAvailability, availability_notes
+from meshlab.simulate.availability.diagrams.cut_sets import RankedCutSet
 from meshlab.simulate.availability.exact.services import MINUTES_PER_YEAR
 from meshlab.simulate.availability.trees.chain_recovery import list_needed_chains
 from meshlab.simulate.availability.trees.client_faults import (
@@ -34,11 +32,6 @@ from meshlab.simulate.availability.trees.client_faults import (
 )
 from meshlab.simulate.availability.trees.common_causes import collect_common_causes, find_common_cause
 from meshlab.simulate.availability.trees.restarts import is_restart
-
-if TYPE_CHECKING:
-    from meshlab.capacity.advise import Advice
-    from meshlab.simulate.availability import ServiceAvailability
-    from meshlab.simulate.availability.diagrams.cut_sets import RankedCutSet
 
 _CUT_SETS_PER_SERVICE = 3
 _MAX_CUT_SET_GROUPS = 10

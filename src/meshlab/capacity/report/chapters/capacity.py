@@ -1,6 +1,5 @@
 """The section on whether the workloads fit today, and when each resource runs out.
 
-A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
 
 A `Fit` compares today's demand for one resource with its size. A `Runout` forecasts when a resource is exhausted.
 """
@@ -8,19 +7,16 @@ A `Fit` compares today's demand for one resource with its size. A `Runout` forec
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from meshlab.capacity.forecast import Fit, Resource
 from meshlab.capacity.forecast.fits import format_resource_amount, format_resource_value
+from meshlab.capacity.forecast.workload_sizes import WorkloadSize
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import Row, build_limited_table, to_row
 from meshlab.capacity.report.dates import NOTABLE_RISK, Runout
 from meshlab.capacity.report.document import Basis, Block, Figure, Line, Number, Section, Table, numbered
-
-if TYPE_CHECKING:
-    from meshlab.capacity.forecast.workload_sizes import WorkloadSize
 
 
 def build_section(results: Answers, sources: Sources) -> Section:

@@ -1,7 +1,4 @@
-"""The table of blockchain workloads on a plan's first page.
-
-A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
-"""
+"""The table of blockchain workloads on a plan's first page."""
 
 from meshlab.capacity.chains import HEADINGS, ChainSummary
 from meshlab.capacity.report.answers import Answers

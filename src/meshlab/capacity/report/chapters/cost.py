@@ -1,20 +1,13 @@
-"""The section on the monthly bill.
-
-A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
-"""
+"""The section on the monthly bill."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from meshlab.capacity.cost import CostItem
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import Row, to_row
 from meshlab.capacity.report.document import Basis, Figure, Number, Section, Table, numbered
-
-if TYPE_CHECKING:
-    from meshlab.capacity.cost import CostItem
 
 
 def rank_items(results: Answers) -> list[CostItem]:

@@ -1,28 +1,24 @@
 """The decision that a plan asks for: what to order, when, at what price, and the bill before and after.
 
-A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
 
-The ledger leads from today's bill (its first entry) through steps, which are mostly groups of orders, to the bill
-afterwards. That last entry holds all the orders.
+The bill steps lead from today's bill (the first) through groups of orders to the bill afterwards, which holds all the
+orders.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
+from meshlab.capacity.purchasing.bill_steps import BillStep
+from meshlab.capacity.purchasing.schedule import Schedule
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.chapters.tables import build_row
 from meshlab.capacity.report.document import Basis, Table, numbered
 
-if TYPE_CHECKING:
-    from meshlab.capacity.purchasing.ledger import LedgerEntry
-    from meshlab.capacity.purchasing.schedule import Schedule
 
-
-def describe_bill(ledger: Sequence[LedgerEntry]) -> str:
+def describe_bill(bill_steps: Sequence[BillStep]) -> str:
     """Return the monthly bill before and after the orders."""
-    today, *steps, after = ledger
+    today, *steps, after = bill_steps
     if after.usd_per_month is None:
         return "The monthly bill is unknown"
     if today.usd_per_month is None:
@@ -36,9 +32,9 @@ def describe_bill(ledger: Sequence[LedgerEntry]) -> str:
     return f"{text}, before and after" if steps else text
 
 
-def build_table(ledger: Sequence[LedgerEntry], basis: Basis) -> Table | None:
-    """Return the ledger as a table, or None without orders."""
-    orders = ledger[-1].orders
+def build_table(bill_steps: Sequence[BillStep], basis: Basis) -> Table | None:
+    """Return the steps as a table, or None without orders."""
+    orders = bill_steps[-1].orders
     if not orders:
         return None
     caption = "Orders, dated for fast growth"
@@ -46,22 +42,22 @@ def build_table(ledger: Sequence[LedgerEntry], basis: Basis) -> Table | None:
         caption += "; USD/month includes running costs and depreciation"
     rows = (
         (entry.label, *_format_dates(entry), _format_purchase(entry), _format_monthly(entry))
-        for entry in ledger
+        for entry in bill_steps
     )
     has_fees = any(order.change.setup for order in orders)
     headings = ("what", "order by", "needed by", "once (USD)" if has_fees else "hardware (USD)", "USD/month")
     return Table((caption,), headings, tuple(build_row(row, basis) for row in rows))
 
 
-def list_order_lines(ledger: Sequence[LedgerEntry]) -> list[str]:
-    """Return the steps of the ledger as sentences, except a single order that the decision describes."""
-    _, *steps, after = ledger
+def list_order_lines(bill_steps: Sequence[BillStep]) -> list[str]:
+    """Return the steps between the two bills as sentences, except a single order that the decision describes."""
+    _, *steps, after = bill_steps
     if len(after.orders) == 1 and not after.orders[0].is_automatic:
         steps = [step for step in steps if not step.orders]
     return [_describe_step(step) for step in steps]
 
 
-def _describe_step(entry: LedgerEntry) -> str:
+def _describe_step(entry: BillStep) -> str:
     price = "price unknown" if entry.usd_per_month is None else f"{_format_monthly(entry)} USD per month"
     if not entry.orders:
         return f"{formatting.capitalise(entry.label)}: {price}."
@@ -85,7 +81,7 @@ def build_schedule_table(schedule: Schedule, basis: Basis) -> Table:
     return Table(numbered("Purchase schedule, dated for fast growth", basis), headings, tuple(rows))
 
 
-def _format_dates(entry: LedgerEntry) -> tuple[str, str]:
+def _format_dates(entry: BillStep) -> tuple[str, str]:
     if entry.kind != "orders":
         return "", ""
     prefix = "from " if len(entry.orders) > 1 else ""
@@ -95,7 +91,7 @@ def _format_dates(entry: LedgerEntry) -> tuple[str, str]:
     return f"{prefix}{min(order.order_by for order in entry.orders)}", needed_by
 
 
-def _format_purchase(entry: LedgerEntry) -> str:
+def _format_purchase(entry: BillStep) -> str:
     if entry.purchase_usd:
         is_partial = any(order.change.monthly is None for order in entry.orders)
         return f"{'at least ' if is_partial else ''}{entry.purchase_usd:,}"
@@ -106,7 +102,7 @@ def _format_purchase(entry: LedgerEntry) -> str:
     return "rented" if any(order.is_rented for order in entry.orders) else "none"
 
 
-def _format_monthly(entry: LedgerEntry) -> str:
+def _format_monthly(entry: BillStep) -> str:
     if entry.usd_per_month is None:
         return "unknown"
     if entry.kind in ("orders", "remainder"):

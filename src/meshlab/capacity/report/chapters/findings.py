@@ -1,13 +1,10 @@
-"""The sections on the design review, the plan's limitations, and missing input.
-
-A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
-"""
+"""The sections on the design review, the plan's limitations, and missing input."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
+from meshlab.base.messages.sanitize import format_count
 from meshlab.capacity.cost.price_notes import list_bill_notes
 from meshlab.capacity.forecast import summarise_capacity
 from meshlab.capacity.inputs import describe_unused_inputs
@@ -18,10 +15,8 @@ from meshlab.capacity.report.chapters.tables import to_row
 from meshlab.capacity.report.document import Block, ItemList, Number, Section, Sentence, Table, numbered
 from meshlab.model.failover import failover_assumptions
 from meshlab.model.omissions import list_omissions
+from meshlab.review import Finding
 from meshlab.review.summary import summarise_findings
-
-if TYPE_CHECKING:
-    from meshlab.review import Finding
 
 MISSING_INPUT_TITLE = "Not described in the input"
 _MAX_UNKNOWNS = 10
@@ -35,7 +30,7 @@ def build_review_section(results: Answers, sources: Sources) -> Section:
         return Section(
             "Design review", (Sentence(("The review has no findings about what the input describes.",)),)
         )
-    caption = f"{formatting.counted(len(findings), 'finding')}, most severe first"
+    caption = f"{format_count(len(findings), 'finding')}, most severe first"
     return Section("Design review", (_build_findings_table(caption, findings, sources),))
 
 

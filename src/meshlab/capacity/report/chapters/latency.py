@@ -1,13 +1,9 @@
-"""The section on request and Raft commit latency.
-
-A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
-"""
+"""The section on request and Raft commit latency."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
@@ -26,10 +22,8 @@ from meshlab.capacity.report.document import (
     Table,
     numbered,
 )
+from meshlab.simulate.latency import Latency
 from meshlab.simulate.paths.hops import format_failed_share
-
-if TYPE_CHECKING:
-    from meshlab.simulate.latency import Latency
 
 MAX_TOLERATED_FAILURES = 0.01
 """From this share of failed requests, the p99 is infinite."""

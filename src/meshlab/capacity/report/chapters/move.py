@@ -1,7 +1,4 @@
-"""The first page of a plan with one chosen design: what the move costs, what users gain, and what to order when.
-
-A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
-"""
+"""The first page of a plan with one chosen design: what the move costs, what users gain, and what to order when."""
 
 import math
 from collections.abc import Iterator
@@ -11,6 +8,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from meshlab.base.messages.sanitize import format_count
 from meshlab.capacity.cost.hardware import estimate_purchase
 from meshlab.capacity.cost.offers import sum_setup_fees
 from meshlab.capacity.evaluated_design import EvaluatedDesign
@@ -18,7 +16,7 @@ from meshlab.capacity.examples import list_example_notes
 from meshlab.capacity.explore.measures import is_worse
 from meshlab.capacity.explore.moving.move import Move
 from meshlab.capacity.explore.scoring.choice import DRAWS, MATERIAL, SETTLED, Certainty, add_measurement
-from meshlab.capacity.explore.scoring.scores import is_slower
+from meshlab.capacity.explore.scoring.scores import find_slowest_p99s, is_slower
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import build_row
@@ -135,7 +133,7 @@ def _describe_price(decision: Decision) -> str:
         return text if extra > 0 else f"{text}. It saves no payments"
     if not months:
         return f"{text}. It saves from the first month"
-    return f"{text}. It pays back {formatting.counted(math.ceil(months), 'month')} after the last stage"
+    return f"{text}. It pays back {format_count(math.ceil(months), 'month')} after the last stage"
 
 
 def _format_bill(design: EvaluatedDesign) -> str:
@@ -161,20 +159,12 @@ def _describe_gain(decision: Decision) -> str:
 
 def _iter_latency_changes(today: EvaluatedDesign, chosen: EvaluatedDesign) -> Iterator[str]:
     """Yield a sentence for each group of users whose slowest chain becomes noticeably faster or slower."""
-    before, after = _find_slowest_p99s(today), _find_slowest_p99s(chosen)
+    before, after = (find_slowest_p99s(design.requests.values()) for design in (today, chosen))
     for group, new_s in after.items():
         old_s = before.get(group, new_s)
         if math.isfinite(old_s + new_s) and (is_slower(old_s, new_s) or is_slower(new_s, old_s)):
             verb = "falls" if new_s < old_s else "rises"
             yield f"The p99 for {group} {verb} from {_format_p99(old_s)} to {_format_p99(new_s)} ms"
-
-
-def _find_slowest_p99s(design: EvaluatedDesign) -> dict[str, float]:
-    slowest: dict[str, float] = {}
-    for year in design.requests.values():
-        for group, p99_s in year.p99_by_group.items():
-            slowest[group] = max(p99_s, slowest.get(group, 0.0))
-    return slowest
 
 
 def _build_stage_table(decision: Decision, basis: Basis) -> Table:
@@ -184,7 +174,7 @@ def _build_stage_table(decision: Decision, basis: Basis) -> Table:
         end = start + timedelta(stage.duration_days)
         what = list(text.actions)
         if text.edits:
-            what.append(f"change {formatting.counted(len(text.edits), 'setting')}, as listed below")
+            what.append(f"change {format_count(len(text.edits), 'setting')}, as listed below")
         bill = "unknown" if decision.chosen.usd_per_month is None else f"{stage.usd_per_month:,.0f}"
         cells = (f"{number}. {formatting.capitalise('; '.join(what))}", str(start), str(end))
         rows.append(build_row((*cells, f"{stage.usd_once:,.0f}", bill), basis))

@@ -1,21 +1,14 @@
-"""The section on how long stateful workloads and Raft voters take to catch up.
-
-A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
-"""
+"""The section on how long stateful workloads and Raft voters take to catch up."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from meshlab.base.units import humanize_duration
+from meshlab.capacity.forecast import Recovery
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
 from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import Row, to_row
 from meshlab.capacity.report.document import Basis, Number, Section, Table, numbered
-
-if TYPE_CHECKING:
-    from meshlab.capacity.forecast import Recovery
 
 
 def build_section(results: Answers, sources: Sources) -> Section | None:

@@ -1,14 +1,12 @@
-"""The section on N+1 capacity: its end and fix per node pool, the exceptions, and the effect of each loss today.
-
-A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
-"""
+"""The section on N+1 capacity: its end and fix per node pool, the exceptions, and the effect of each loss today."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
-from meshlab.capacity.forecast.headroom import GROWTH
+from meshlab.base.messages.sanitize import format_count
+from meshlab.capacity.explore.sizing import PoolSizing, Sizing
+from meshlab.capacity.forecast.headroom import GROWTH, Headroom, PoolHeadroom
 from meshlab.capacity.forecast.overloads import REQUEST_LOAD
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
@@ -19,13 +17,8 @@ from meshlab.capacity.report.document import Basis, Section
 from meshlab.model.tables.loading import load_prices
 from meshlab.simulate.verdict.headlines import describe_effect
 from meshlab.simulate.verdict.losses import NO_LOSS, Level
-from meshlab.simulate.verdict.row import Status
-
-if TYPE_CHECKING:
-    from meshlab.capacity.explore.sizing import PoolSizing, Sizing
-    from meshlab.capacity.forecast.headroom import Headroom, PoolHeadroom
-    from meshlab.simulate.verdict.row import LossRow
-    from meshlab.simulate.verdict.table import LossTable
+from meshlab.simulate.verdict.row import LossRow, Status
+from meshlab.simulate.verdict.table import LossTable
 
 _SURVIVAL_LABELS = {False: "✖ no", None: "▲ unknown", True: "● yes"}
 _CHAIN_LABELS = {Status.FAILS: "✖ no", Status.UNKNOWN: "▲ unknown", Status.HOLDS: "● yes"}
@@ -41,8 +34,8 @@ _MAX_OPTIONS = 5
 
 def get_basis(results: Answers, sources: Sources) -> Basis:
     """Cite the inputs of the N+1 answer."""
-    workloads = formatting.counted(len(results.topology.all_workloads), "workload")
-    nodes = formatting.counted(len(results.topology.machines), "node")
+    workloads = format_count(len(results.topology.all_workloads), "workload")
+    nodes = format_count(len(results.topology.machines), "node")
     growth = ", ".join(results.sizing.headroom.basis) or "none"
     return sources.basis(
         "n-plus-one",

@@ -1,7 +1,4 @@
-"""Collect the risks that the analyses found, and rank them by failed requests and by consequence.
-
-A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
-"""
+"""Collect the risks that the analyses found, and rank them by failed requests and by consequence."""
 
 from collections.abc import Iterator, Sequence
 
@@ -65,7 +62,7 @@ def _find_repeated_rules(results: Answers) -> set[str]:
         rules.add("pods-pending-after-loss")
     if _list_machine_shortfalls(results):
         rules.add("machine-overcommitted")
-    if any(harm.cause.kind == "fork" for harm in results.harms) and not results.services_down:
+    if any(impact.cause.kind == "fork" for impact in results.impacts) and not results.services_down:
         rules.add("chain-client-too-old")
     return rules
 

@@ -11,11 +11,11 @@ from collections.abc import Iterable, Mapping
 from datetime import date
 from functools import cached_property
 from pathlib import PurePath
-from typing import TYPE_CHECKING
 
 from meshlab.base.units import humanize_duration
 from meshlab.capacity.examples import EXAMPLE_SOURCE, list_example_notes
 from meshlab.capacity.forecast import list_workload_sizes
+from meshlab.capacity.forecast.workload_sizes import WorkloadSize
 from meshlab.capacity.provenance import split_source
 from meshlab.capacity.report.chapters.methods import INPUT_METHOD
 from meshlab.capacity.report.document import Basis, Source
@@ -23,11 +23,8 @@ from meshlab.capacity.report.formatting import YEAR, quantity
 from meshlab.model import Distribution, Topology
 from meshlab.model.components import Reliability
 from meshlab.model.tables import loading as tables
+from meshlab.review import Finding
 from meshlab.simulate.parameters import Parameters
-
-if TYPE_CHECKING:
-    from meshlab.capacity.forecast.workload_sizes import WorkloadSize
-    from meshlab.review import Finding
 
 _MAX_LISTED_VALUES = 6
 _NO_SOURCE = "no source given"

@@ -1,17 +1,14 @@
-"""The opening of a plan: one page with the decision, the bill and the main risks, and then the key results.
-
-A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
-"""
+"""The opening of a plan: one page with the decision, the bill and the main risks, and then the key results."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from meshlab.capacity.chains import list_unknown_inputs
 from meshlab.capacity.examples import list_example_notes
+from meshlab.capacity.explore.sizing import Sizing
 from meshlab.capacity.forecast.demand import RESOURCES
-from meshlab.capacity.purchasing.ledger import build_ledger
+from meshlab.capacity.purchasing.bill_steps import list_bill_steps
 from meshlab.capacity.purchasing.schedule import summarize_purchases
 from meshlab.capacity.report import formatting
 from meshlab.capacity.report.answers import Answers
@@ -47,9 +44,6 @@ from meshlab.capacity.report.document import (
 from meshlab.review.blockers import describe_blockers, describe_coming_fork
 from meshlab.simulate.verdict.headlines import describe_first_failure
 from meshlab.simulate.verdict.row import Status
-
-if TYPE_CHECKING:
-    from meshlab.capacity.explore.sizing import Sizing
 
 _MAX_LISTED_ORDERS = 4
 
@@ -87,25 +81,27 @@ def summarise(
     ordered = sizing.fix.apply(results.topology) if sizing.fix else results.topology
     money = [*schedule.notes, *list_example_notes(ordered)]
     details = (note for note in (*notes, *_list_details(results)) if note not in (*limits, *money))
-    ledger = build_ledger(schedule, _MAX_LISTED_ORDERS)
+    bill_steps = list_bill_steps(schedule, _MAX_LISTED_ORDERS)
     parts = bill_parts.split_bill(results, round(schedule.usd_today))
     return Summary(
         headline=to_lines(*caveats, *headline),
         context=(
             *to_lines(*limits),
             *_describe_earlier_limit(results, sources),
-            *to_lines(decision.describe_bill(ledger)),
+            *to_lines(decision.describe_bill(bill_steps)),
         ),
         details=to_lines(*unknown_inputs, *details),
         risks=select_main_risks(risks),
         verdicts=verdicts,
         chains=chains.build_table(results, sources),
         promises=users.build_promise_table(results, sources),
-        ledger=ledger,
-        orders=decision.build_table(ledger, basis),
+        bill_steps=bill_steps,
+        orders=decision.build_table(bill_steps, basis),
         money=to_lines(*money),
         bill_parts=parts,
-        bill=bill_parts.build_table(parts, ledger[0].is_lower_bound, cost.get_total_basis(results, sources)),
+        bill=bill_parts.build_table(
+            parts, bill_steps[0].is_lower_bound, cost.get_total_basis(results, sources)
+        ),
     )
 
 

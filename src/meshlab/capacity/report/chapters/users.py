@@ -1,7 +1,4 @@
-"""What the chains' users see: the risks that fail the most requests, and what each group can be promised.
-
-A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
-"""
+"""What the chains' users see: the risks that fail the most requests, and what each group can be promised."""
 
 import math
 from collections.abc import Iterator, Sequence
@@ -15,7 +12,7 @@ from meshlab.capacity.report.chapters.sources import Sources
 from meshlab.capacity.report.chapters.tables import build_row
 from meshlab.capacity.report.consequences import Consequence
 from meshlab.capacity.report.document import Basis, Risk, Table, numbered
-from meshlab.capacity.report.harms import Cause, Harm
+from meshlab.capacity.report.failure_causes import Cause, Impact
 from meshlab.capacity.report.promises import GroupPromise
 from meshlab.model import Workload
 from meshlab.model.tables.chain_clients import list_clients
@@ -31,7 +28,7 @@ from meshlab.simulate.paths.hops import format_failed_share
 from meshlab.simulate.verdict.row import Status
 from meshlab.simulate.verdict.table import LossTable
 
-_MAX_HARMS = 6
+_MAX_IMPACTS = 6
 _MIN_SHARE = 1 / MINUTES_PER_YEAR
 """A cause that fails less than a minute's requests in a year is not worth a line."""
 _COMMON_CAUSE_ACTIONS = {
@@ -49,17 +46,17 @@ class _Wording(NamedTuple):
 
 def list_risks(results: Answers, sources: Sources) -> Iterator[Risk]:
     """Yield the causes that fail the most requests, the worst first."""
-    notable = [harm for harm in results.harms if max(harm.shares.values()) >= _MIN_SHARE]
-    for harm in notable[:_MAX_HARMS]:
-        wording = _describe_cause(results.table, harm.cause)
-        basis = _get_basis(results, sources, list(harm.shares))
-        problem = f"{_describe_size(harm)}, {wording.cause}"
+    notable = [impact for impact in results.impacts if max(impact.shares.values()) >= _MIN_SHARE]
+    for impact in notable[:_MAX_IMPACTS]:
+        wording = _describe_cause(results.table, impact.cause)
+        basis = _get_basis(results, sources, list(impact.shares))
+        problem = f"{_describe_size(impact)}, {wording.cause}"
         yield Risk(
             Consequence.FAILED_REQUESTS,
             numbered(problem, basis),
             numbered(wording.action, basis),
-            harm.requests,
-            is_urgent=harm.cause.kind == "fork",
+            impact.requests,
+            is_urgent=impact.cause.kind == "fork",
         )
 
 
@@ -112,13 +109,13 @@ def _advise_on_clients(table: LossTable, members: Sequence[Workload]) -> str:
     return "Some replicas already run other clients; shorten the failover"
 
 
-def _describe_size(harm: Harm) -> str:
-    low, high = (format_failed_share(select(harm.shares.values())) for select in (min, max))
+def _describe_size(impact: Impact) -> str:
+    low, high = (format_failed_share(select(impact.shares.values())) for select in (min, max))
     share = high if low == high else f"up to {high}"
-    chains = formatting.join_names(list(harm.shares))
-    if harm.requests is None:
+    chains = formatting.join_names(list(impact.shares))
+    if impact.requests is None:
         return f"{share} for {chains}"
-    return f"about {_format_count(harm.requests)} a year ({share} for {chains})"
+    return f"about {_format_count(impact.requests)} a year ({share} for {chains})"
 
 
 def _format_count(count: float) -> str:
@@ -139,7 +136,7 @@ def build_promise_table(results: Answers, sources: Sources) -> Table | None:
         for promise in results.promises
     )
     caption = "What each region can be promised in 19 of 20 months, without halts of a chain's network"
-    if any(harm.cause.kind == "fork" for harm in results.harms):
+    if any(impact.cause.kind == "fork" for impact in results.impacts):
         caption += ", and with upgraded clients"
     headings = ("region", "chain", "monthly uptime", "expected", "p99", "p99 after a loss")
     return Table(numbered(caption, _get_basis(results, sources, [results.promises[0].chain])), headings, rows)

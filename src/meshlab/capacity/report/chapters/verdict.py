@@ -2,14 +2,13 @@
 
 Programs select the rows of ``report --json`` and `to_frame` by their question, so the questions must not change.
 Pages show each row's topic instead.
-
-A basis names the method and the sources behind a number. `numbered` attaches one to each number in a text.
 """
 
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from meshlab.base.messages.sanitize import format_count
 from meshlab.capacity.explore.designs import CURRENT_DESIGN_NAME
 from meshlab.capacity.forecast.summary import find_shortfalls
 from meshlab.capacity.report import formatting
@@ -104,9 +103,9 @@ def assess_priority(results: Answers, risks: Sequence[Risk], fix: Line, sources:
         text = "No further risk was found in what the input describes."
         return Verdict(question, topic="", mark=("● nothing",), answer=(text,))
     if error_count:
-        mark = f"✖ {formatting.counted(error_count, 'error')}"
+        mark = f"✖ {format_count(error_count, 'error')}"
     else:
-        mark = f"▲ {formatting.counted(len(risks), 'risk')}"
+        mark = f"▲ {format_count(len(risks), 'risk')}"
     worst = risks[0]
     answer = (*worst.line, ". ", *worst.action)
     return Verdict(question, topic="", mark=numbered(mark, sources.get_count_basis()), answer=answer)

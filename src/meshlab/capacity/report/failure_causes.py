@@ -7,29 +7,27 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import date
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
+from meshlab.model import Topology
 from meshlab.model.chains.request_settings import get_caller_settings
 from meshlab.model.health.forks import describe_missed_fork, find_coming_forks, find_missed_forks
+from meshlab.model.platform.chain_service import ChainService
+from meshlab.simulate.availability import ServiceAvailability
 from meshlab.simulate.availability.exact.services import MINUTES_PER_YEAR
+from meshlab.simulate.availability.long_run import YearlyRequests
 from meshlab.simulate.availability.trees.client_faults import is_client_fault
 from meshlab.simulate.availability.trees.common_causes import PROVIDER_OUTAGE, find_common_cause
 from meshlab.simulate.availability.trees.overloads import is_overload
 from meshlab.simulate.availability.trees.restarts import is_restart
 from meshlab.simulate.requests.model import list_modelled_services
 
-if TYPE_CHECKING:
-    from meshlab.model import Topology
-    from meshlab.model.platform.chain_service import ChainService
-    from meshlab.simulate.availability import ServiceAvailability
-    from meshlab.simulate.availability.long_run import YearlyRequests
-
 _YEAR_S = 60 * MINUTES_PER_YEAR
 _DAY_S = 86_400
 
 
 class Cause(NamedTuple):
-    """Why requests fail. Chains with an equal cause share one `Harm`.
+    """Why requests fail. Chains with an equal cause share one `Impact`.
 
     Attributes
     ----------
@@ -44,7 +42,7 @@ class Cause(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Harm:
+class Impact:
     """The requests that one cause fails in a year.
 
     Attributes
@@ -61,17 +59,17 @@ class Harm:
 
     @property
     def weight(self) -> float:
-        """What harms are ranked by. Without rates, the chains count equally."""
+        """What impacts are ranked by. Without rates, the chains count equally."""
         return sum(self.shares.values()) if self.requests is None else self.requests
 
 
-def list_harms(
+def list_impacts(
     topology: Topology,
     day: date,
     services: Mapping[str, ServiceAvailability],
     years: Mapping[str, YearlyRequests],
-) -> tuple[Harm, ...]:
-    """Return the harms of the year from `day`, the largest first."""
+) -> tuple[Impact, ...]:
+    """Return the impacts of the year from `day`, the largest first."""
     shares: dict[Cause, dict[str, float]] = defaultdict(lambda: defaultdict(float))
     requests_per_year = {}
     for service in list_modelled_services(topology):
@@ -84,11 +82,11 @@ def list_harms(
         for cause, share in (*_iter_forks(topology, service, day), *_iter_failures(name, result, year)):
             if share > 0:
                 shares[cause][name] += share
-    harms = []
+    impacts = []
     for cause, by_chain in shares.items():
         requests = sum(share * requests_per_year[name] for name, share in by_chain.items())
-        harms.append(Harm(cause, dict(by_chain), requests if all(requests_per_year.values()) else None))
-    return tuple(sorted(harms, key=lambda harm: -harm.weight))
+        impacts.append(Impact(cause, dict(by_chain), requests if all(requests_per_year.values()) else None))
+    return tuple(sorted(impacts, key=lambda impact: -impact.weight))
 
 
 def _iter_forks(topology: Topology, service: ChainService, day: date) -> Iterator[tuple[Cause, float]]:

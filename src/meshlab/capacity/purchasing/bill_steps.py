@@ -9,7 +9,7 @@ from meshlab.capacity.purchasing.schedule import Order, Schedule
 
 
 @dataclass(frozen=True)
-class LedgerEntry:
+class BillStep:
     """A bill, or a step between two bills. `usd_per_month` is None if nothing of it has a price."""
 
     kind: Literal["today", "orders", "remainder", "after"]
@@ -24,7 +24,7 @@ class LedgerEntry:
         return sum(round(order.change.purchase) for order in self.orders)
 
 
-def build_ledger(schedule: Schedule, max_orders: int) -> tuple[LedgerEntry, ...]:
+def list_bill_steps(schedule: Schedule, max_orders: int) -> tuple[BillStep, ...]:
     """Return today's bill, the orders by date, and the bill after them. Minor orders share one entry."""
     groups = _group_orders(schedule.orders, max_orders)
     groups.sort(key=lambda orders: min(order.order_by for order in orders))
@@ -32,7 +32,7 @@ def build_ledger(schedule: Schedule, max_orders: int) -> tuple[LedgerEntry, ...]
     today = round(schedule.usd_today)
     after = round(schedule.usd_after)
     if remainder := after - today - sum(step.usd_per_month or 0 for step in steps):
-        steps.append(LedgerEntry("remainder", _describe_remainder(schedule), remainder))
+        steps.append(BillStep("remainder", _describe_remainder(schedule), remainder))
     return (
         _build_bill_entry("today", "bill today", today, is_lower_bound=not schedule.is_priced_today),
         *steps,
@@ -53,9 +53,9 @@ def _build_bill_entry(
     *,
     is_lower_bound: bool,
     orders: tuple[Order, ...] = (),
-) -> LedgerEntry:
+) -> BillStep:
     is_unknown = is_lower_bound and not usd
-    return LedgerEntry(kind, label, None if is_unknown else usd, is_lower_bound, orders)
+    return BillStep(kind, label, None if is_unknown else usd, is_lower_bound, orders)
 
 
 def _group_orders(orders: Sequence[Order], max_orders: int) -> list[tuple[Order, ...]]:
@@ -105,11 +105,11 @@ def _describe_orders(orders: Sequence[Order]) -> str:
     return label
 
 
-def _build_order_entry(orders: tuple[Order, ...]) -> LedgerEntry:
+def _build_order_entry(orders: tuple[Order, ...]) -> BillStep:
     label = _describe_orders(orders)
     prices = [round(order.change.monthly) for order in orders if order.change.monthly is not None]
     is_partial = len(prices) < len(orders) or any(order.change.unpriced for order in orders)
-    return LedgerEntry("orders", label, sum(prices) if prices else None, is_partial, orders)
+    return BillStep("orders", label, sum(prices) if prices else None, is_partial, orders)
 
 
 def _describe_remainder(schedule: Schedule) -> str:
