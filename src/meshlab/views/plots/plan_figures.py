@@ -9,7 +9,7 @@ from matplotlib.figure import Figure
 from matplotlib.patches import Patch
 from matplotlib.text import Text
 
-from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.messages.sanitize import format_count, join_truncated
 from meshlab.capacity.cost import CostItem
 from meshlab.capacity.explore.pool_totals import compute_pool_totals
 from meshlab.capacity.report.answers import Answers
@@ -18,7 +18,6 @@ from meshlab.capacity.report.dates import Runout
 from meshlab.capacity.report.formatting import (
     DAYS,
     MOST_YEARS,
-    counted,
     milliseconds,
     minutes,
     money,
@@ -226,7 +225,7 @@ def plot_runouts(runouts: Sequence[Runout], horizon_s: float, ax: Axes | None = 
     _mark_threshold(ax, horizon, f"horizon, {span(horizon_s)}", len(ranked), "#b3261e", 1.4)
     ax.set_xlim(0, MOST_YEARS)
     duration = "longer" if len(finite_runouts) > len(ranked) else f"over {MOST_YEARS:.0f} years"
-    omitted_note = f"; {counted(omitted_count, 'resource')} lasting {duration}" if omitted_count else ""
+    omitted_note = f"; {format_count(omitted_count, 'resource')} lasting {duration}" if omitted_count else ""
     ax.set_xlabel(f"years from today (line: median; bar: p10 to p90{omitted_note})")
     if ranked:
         first = ranked[-1]
@@ -250,7 +249,7 @@ def plot_cost(bill: Sequence[CostItem], overall: CostItem, ax: Axes | None = Non
     ]
     if small_items:
         subtotal = sum(item.monthly.mid for item in small_items)
-        rows.insert(0, (counted(len(small_items), "smaller item"), subtotal, subtotal, subtotal))
+        rows.insert(0, (format_count(len(small_items), "smaller item"), subtotal, subtotal, subtotal))
     ax = _prepare_axes(ax, max(1, len(rows)))
     for y, (_, low, mid, high) in enumerate(rows):
         ax.barh(y, mid, height=0.6, color=_FILL_COLOUR, edgecolor=_BAR_COLOUR, lw=0.8, zorder=2)
