@@ -131,6 +131,11 @@ def test_deleting_an_input_is_no_improvement() -> None:
     assert {"downtime", "capacity", "N+1"} <= set(find_problems(cluster, "starter"))
 
 
+def test_the_comment_names_the_size_that_a_new_machine_lacks() -> None:
+    cluster = meshlab.starter().add_machine("spare", like="worker-2").update("spare", memory=None)
+    assert "Capacity is unknown for spare: " in cluster.check(against="starter").to_markdown()
+
+
 def test_a_budget_needs_every_price_and_agrees_with_cost() -> None:
     assert "orchestrator.monthly-cost" in find_problems(meshlab.reference(), budget=1e6)["cost"]
     cluster = meshlab.reference().update("omni", monthly_cost=100)

@@ -210,3 +210,9 @@ def test_a_plan_opens_with_the_move_that_its_search_recommends(budget, mark, tmp
     assert tuple(report.to_frame().loc["Which design?"]) == (mark, search.title)
     assert (f'The move to "{search.recommended}"' in report.title) == (mark == "▲ another")
     assert find_numbers(" ".join(parse_page(report.files[0].read_text()).unlinked_text)) == []
+
+
+def test_the_page_of_a_chosen_design_says_what_it_can_promise(rented, tmp_path: Path) -> None:
+    today = rented.update(rented.name, users=[{"name": "home", "share": "100%", "latency": {"dc-1": "5ms"}}])
+    report, _ = write_page(today, replace_both_servers(today), tmp_path)
+    assert "can then be promised in 19 of 20 months: solana" in report.files[0].read_text()
