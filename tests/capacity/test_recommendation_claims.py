@@ -34,9 +34,9 @@ def test_a_further_offer_does_not_make_the_recommendation_dearer():
     assert (figures < after[figures.columns]).all(axis=1).any()
 
 
-def explore_total_usd(cluster, **dimensions):
+def explore_total_usd(cluster):
     """Return the recommended design's monthly price with that of the move, and the search."""
-    search = cluster.explore(horizon=HORIZON, **dimensions)
+    search = cluster.explore(horizon=HORIZON)
     row = search.frontier().loc[search.recommended]
     return row["usd_per_month"] + row["usd_once"] / 3, search
 
@@ -62,11 +62,13 @@ def test_neither_the_first_offer_of_a_site_nor_its_second_makes_the_recommendati
 
 
 def test_the_first_offer_of_a_site_does_not_make_a_further_worker_dearer():
-    cluster = build_hosted_cluster().add_workload("shop", replicas=3, memory="35GiB")
-    limits = {"service": "shop"}
-    without, _ = explore_total_usd(cluster, **limits)
-    with_first, _ = explore_total_usd(with_offers(cluster, LARGE), **limits)
-    assert with_first <= without + 1
+    cluster = build_hosted_cluster()
+    searches = (
+        design.explore(horizon=HORIZON, workers=[2, 3], samples=100)
+        for design in (cluster, with_offers(cluster, LARGE))
+    )
+    without, with_first = (search.to_frame()["usd_per_month"].max() for search in searches)
+    assert with_first == pytest.approx(without, abs=1)
 
 
 def test_the_slowest_chain_hides_neither_the_loss_nor_the_gain_of_another(two_chains):

@@ -22,6 +22,7 @@ from meshlab.capacity.report.text import format_summary
 from meshlab.model.resolved_design import resolve
 from meshlab.review.table import RULES
 from meshlab.views.plots.plan_figures import get_figure_factories, plot_latency
+from support.generated_designs import generate_design
 from support.report_tables import find_table
 
 SAMPLES = 200
@@ -182,3 +183,8 @@ def test_failed_requests_are_a_risk_and_a_failed_verdict() -> None:
     }
     assert labels == {request.request for request in results.requests}
     assert find_numbers(" ".join(parse_page(html(plan)).unlinked_text)) == []
+
+
+@pytest.mark.long
+def test_the_fix_may_change_a_workload_that_starts_later() -> None:
+    assert generate_design(8101, 6).report(samples=100).title

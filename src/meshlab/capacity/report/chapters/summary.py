@@ -78,7 +78,7 @@ def summarise(
         verdict.assess_priority(results, risks, fix, sources),
         *verdict.list_verdicts(results, sources, search),
     )
-    ordered = sizing.fix.apply(results.topology) if sizing.fix else results.topology
+    ordered = sizing.fix.apply(sizing.demand.design) if sizing.fix else results.topology
     money = [*schedule.notes, *list_example_notes(ordered)]
     details = (note for note in (*notes, *_list_details(results)) if note not in (*limits, *money))
     bill_steps = list_bill_steps(schedule, _MAX_LISTED_ORDERS)
