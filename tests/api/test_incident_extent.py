@@ -129,3 +129,45 @@ def test_errors_that_give_way_to_a_total_failure_do_not_stop(load, tmp_path):
 def test_length_is_a_bound_only_if_the_period_cuts_the_outage(load, start, length):
     incident = load(count(outage)).with_period(f"2026-12-14 {start}", "2026-12-14 11:00")
     assert incident.outages().title == f"solana was unavailable for {length}"
+
+
+@pytest.mark.parametrize(
+    ("failed", "unreachable", "failed_requests"),
+    [
+        (outage, range(105, 120), 75 * 6000),
+        (outage, range(91, 111), 80 * 6000),
+        (lambda n: 10 * (100 < n <= 110), range(31, 91), 61 * 6000),
+    ],
+    ids=["later outage", "longer outage", "smaller one in the counters"],
+)
+def test_failure_that_only_one_series_shows_is_kept(load, failed, unreachable, failed_requests):
+    row = measure(load(count(failed) | {PROBE: lambda n: int(failed(n) < 100 and n not in unreachable)}))
+    assert row["failed_requests"] == pytest.approx(failed_requests, rel=0.02)
+    assert row["sources"] == "request metrics, probes"
+
+
+def test_stray_probes_add_nothing_to_the_counters(load):
+    row = measure(load(count(outage) | {PROBE: lambda n: int(not outage(n) and n not in (10, 110))}))
+    assert (row["failed_requests"], row["sources"]) == (360_000, "request metrics")
+
+
+@pytest.mark.parametrize(
+    ("slots_per_minute", "states"),
+    [(150, ["unknown", "stalled", "unknown"]), (300, ["following", "stalled", "following"])],
+)
+def test_level_replicas_at_a_slow_rate_may_both_lag(load, slots_per_minute, states):
+    replicas = load(heights(slots_per_minute, slots_per_minute)).replicas()
+    assert list(replicas["state"]) == 2 * states
+
+
+def test_time_to_recover_leaves_out_the_pause(load, tmp_path):
+    page = read_page(load(count(lambda n: 100 * (4 < n <= 26 or 62 < n <= 70))), tmp_path)
+    assert "| Time to recover | 30 min |" in page and "without a pause of 36 min" in page
+
+
+@pytest.mark.parametrize(("gap", "is_stated"), [((), False), (range(60, 126), True)])
+def test_errors_stop_at_the_measured_time_if_there_is_one(load, gap, is_stated):
+    errors = {"at": "09:30", "errors": "solana", "share": "20%", "until": "10:20"}
+    events = set(load(count(lambda n: outage(n) // 5, gap)).with_faults([errors]).timeline()["description"])
+    assert ("the errors of solana stop" in events) is is_stated
+    assert ("requests to solana succeeded again" in events) is not is_stated

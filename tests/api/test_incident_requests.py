@@ -16,7 +16,7 @@ from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.impact.assessment import assess_impact
 from meshlab.incident.impact.service import BUDGET_S
 from meshlab.incident.report.from_logs.user_impact import apply_stated_impact
-from meshlab.model import InputError
+from meshlab.model import InputError, State, Workload
 from support.chain_designs import add_replica
 from support.hosted import LARGE, add_candidate, build_hosted_cluster
 
@@ -489,3 +489,32 @@ def test_headline_names_the_measured_failures(load, cluster, tmp_path) -> None:
     load(COUNTERS)
     title = meshlab.load_incident(tmp_path / "grafana.csv", cluster).title
     assert title == "ethereum failed 20 % of its requests for 1 hour. Cause unknown."
+
+
+def test_saving_names_lost_requests_apart(load, cluster):
+    def lasts(minute):
+        return 30 < minute <= 75
+
+    rates = (lambda minute: 0 if lasts(minute) else 100, lambda minute: 3 * lasts(minute))
+    incident = load(dict(zip(COUNTERS, map(count, rates), strict=True)))
+    faults = [{"at": "09:30", "fail": f"ethereum-{n}-0", "until": "10:14"} for n in (0, 1)]
+    changes = incident.with_faults(faults).counterfactuals({"third": add_replica(cluster)})
+    saved = changes.to_frame().loc[("third", "ethereum"), "failed_requests_saved"]
+    assert 0.9 * 45 * 60 * 3 <= saved <= measure(incident)["failed_requests"]
+    assert "lost requests" in changes.title and changes.recommended == ["third"]
+
+
+def test_predicted_state_is_that_of_the_requests_if_they_were_measured(load):
+    incident = load(counters(lambda minute: 5 * errors(minute))).with_faults([ERRORS | {"share": "100%"}])
+    comparison = incident.replay()._comparison
+    states = {side.state_at("ethereum", 3600) for side in (comparison.observed, comparison.predicted)}
+    assert states == {State.DOWN}
+
+
+def test_failure_of_cluster_dns_explains_no_failed_request_and_prices_nothing(load, cluster):
+    """A running chain node needs no DNS, and nor do outside users. The model has no name lookup by other callers."""
+    dns = Workload(name="coredns", namespace="kube-system", machines=("worker-1",), software="coredns")
+    incident = load(COUNTERS, cluster=cluster.with_component(dns))
+    stated = incident.with_faults([{"at": "09:30", "fail": "coredns", "for": "1h"}])
+    assert stated.replay().symptoms().set_index("component").loc["ethereum", "verdict"] == "unexplained"
+    assert stated.counterfactuals().to_frame().empty

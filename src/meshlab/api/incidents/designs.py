@@ -89,7 +89,7 @@ class Counterfactuals(Table):
     def _display_frame(self) -> pd.DataFrame:
         frame = self.to_frame()
         requests_column = "failed_requests_saved"
-        if frame[requests_column].isna().all() and frame["traffic_saved_s"].any():
+        if not frame[requests_column].any() and frame["traffic_saved_s"].any():
             requests_column = "traffic_saved_s"
         # The smallest saving can take a chain below the share of failed requests at which it is down.
         frame["saved_p50_s"] = frame["saved_p50_s"].where(frame["traffic_saved_s"].isna())

@@ -78,7 +78,8 @@ class IncidentReplay(Result):
         for name, outlook in self._simulation.prediction.services.items():
             impact = impacts.get(name, Impact(name))
             downtimes = impact.downtime_s, outlook.p05, outlook.p50, outlook.p95
-            observed = count_unserved(impact) if impact.requests else None
+            unserved = count_unserved(impact) if impact.requests else None
+            observed = unserved.total if unserved else None
             predicted = requests[name].course.median_failed_requests if name in requests else None
             rows.append((name, *downtimes, self._comparison.matches(name), observed, predicted))
         durations = dict.fromkeys(
@@ -91,8 +92,11 @@ class IncidentReplay(Result):
         frame = self.to_frame().drop(columns=["predicted_p05_s", "predicted_p95_s"])
         frame = sort_chains_first(frame, self._topology).rename(columns={"predicted_p50_s": "replayed_s"})
         names = {"observed_failed_requests": "failed requests", "failed_requests_p50": "failed in the replay"}
-        if any(impact.stale_requests for impact in self._comparison.impact.services):
+        impacts = self._comparison.impact.services
+        if any(impact.stale_requests for impact in impacts):
             names["observed_failed_requests"] = "failed or stale"
+        elif any(impact.lost_requests for impact in impacts):
+            names["observed_failed_requests"] = "failed or lost"
         return frame.drop(columns=[name for name in names if not frame[name].any()]).rename(columns=names)
 
     def _fold_rows(self, frame: pd.DataFrame) -> Sequence[str]:

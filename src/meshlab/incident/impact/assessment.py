@@ -10,6 +10,7 @@ import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from meshlab.incident.detect.bursts import group_by, group_overlapping
@@ -21,7 +22,7 @@ from meshlab.incident.impact.chains import derive_service_states
 from meshlab.incident.impact.client_failures import select_client_failures
 from meshlab.incident.impact.logs import classify_findings, reopen_findings
 from meshlab.incident.impact.monitoring import iter_monitored_spans, list_probed_spans
-from meshlab.incident.impact.service import Impact
+from meshlab.incident.impact.service import MIN_PAUSE_S, Impact
 from meshlab.incident.impact.spans import Period, Span, merge_spans
 from meshlab.incident.record import Incident, get_service_names, has_spec, has_topology
 from meshlab.incident.store.documents import UNKNOWN_METRIC
@@ -61,6 +62,15 @@ class IncidentImpact:
     services: tuple[Impact, ...]
     timeline: Timeline
     notes: tuple[str, ...] = ()
+
+    @property
+    def pauses(self) -> list[Period]:
+        """The times between two outages in which no service failed."""
+        bounds = [(spans[0].start, spans[-1].end) for one in self.services for spans in one.outages]
+        failures = (failure for one in self.services for failure in one.client_failures)
+        bounds += [(seconds(failure.start), seconds(failure.end)) for failure in failures]
+        groups = group_overlapping(bounds, lambda one: (one[0], one[1] + MIN_PAUSE_S))
+        return [(max(end for _, end in earlier), later[0][0]) for earlier, later in pairwise(groups)]
 
     def __getitem__(self, service: str) -> Impact:
         return {impact.service: impact for impact in self.services}[service]

@@ -11,7 +11,7 @@ from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.chains.nodes import identify_chain
 from meshlab.incident.detect.formatting import summarize_names
 from meshlab.incident.impact.amounts import UnclearSeries
-from meshlab.incident.impact.requests import MeasuredRequests, measure_counts, measure_shares
+from meshlab.incident.impact.requests import STRAY_SAMPLES, MeasuredRequests, measure_counts, measure_shares
 from meshlab.incident.impact.samples import SampledSeries, read_sampled_series
 from meshlab.incident.impact.selectors import SeriesKind, StatedSeries, parse_selector
 from meshlab.incident.impact.spans import Period, Source
@@ -29,8 +29,6 @@ _SERVICE_LABELS = (
 """The labels that can name a service, the most specific first."""
 _FAILED_STATUS_PATTERN = re.compile(r"5..|429|499|other")
 """A caller that gave up is a 499 to nginx, and can be ``other`` to HAProxy. Other 4xx are the caller's own errors."""
-_STRAY_SAMPLES = 2
-"""So many failed probes do not overrule a counter."""
 _REPLICA_PATTERN = re.compile(r"(?:-\d{1,2}-0|vault-\d)(?![\w-])")
 
 
@@ -48,17 +46,19 @@ class RequestEvidence:
     questions: Sequence[Problem] = ()
 
     def choose(self, service: str, period: Period) -> MeasuredRequests | None:
-        """Return a service's most direct measurement in a period, unless another shows twice its failures.
+        """Return a service's most direct measurement in a period, with the failures that only its probes show.
 
-        A proxy cannot count the requests that never reach it, but a probe from outside fails with them.
+        Of several counters, the first decides unless another shows twice its failures.
         """
         clipped = list(filter(None, (one.clip(period) for one in self.candidates.get(service, ()))))
-        worst_s = max(
-            ((one.failed_s or 0.0) - _STRAY_SAMPLES * one.resolution_s for one in clipped), default=0.0
-        )
-        chosen = next((one for one in clipped if one.failed_s is None or 2 * one.failed_s >= worst_s), None)
+        if not clipped:
+            return None
+        direct = [one for one in clipped if one.source is clipped[0].source]
+        worst_s = max((one.failed_s or 0.0) - STRAY_SAMPLES * one.resolution_s for one in direct)
+        chosen = next(one for one in direct if one.failed_s is None or 2 * one.failed_s >= worst_s)
+        chosen = chosen.add_probed_failures()
         proxied = self.server_errors[service].clip(period) if service in self.server_errors else None
-        if chosen and chosen.failed_s and proxied and proxied.failed_s is not None:
+        if chosen.failed_s and proxied and proxied.failed_s is not None:
             return replace(chosen, has_server_errors=2 * proxied.failed_s >= chosen.failed_s)
         return chosen
 

@@ -23,6 +23,8 @@ _USUAL_SAMPLES = 5
 """So many samples show a level of errors."""
 MIN_OUTAGE_PROBES = 10
 """This many consecutive failed probes are an outage, whatever surrounds them."""
+STRAY_SAMPLES = 2
+"""So many failed samples do not overrule a counter."""
 MIN_SCATTERED_FAILURES = 3
 MAX_SCATTER_PROBES = 20
 """Three shorter failures, each within this many probes of the next, are one period in which some requests failed."""
@@ -66,7 +68,7 @@ class MeasuredRequests:
     has_served_before
         Whether its requests were seen to succeed just before the first edge.
     probes, probed
-        The probes that stand in for missing samples, and the periods in which they do.
+        The probes of the service, and the periods in which they stand in for the counters.
     """
 
     source: Source
@@ -111,6 +113,11 @@ class MeasuredRequests:
     @property
     def is_observed(self) -> np.ndarray:
         return np.asarray((np.isfinite(self.shares) | np.isfinite(self.failed)) & ~self.is_gap)
+
+    @property
+    def is_probed(self) -> np.ndarray:
+        """Whether the share of each step is that of probes."""
+        return self._select(self.probed) | (self.source is Source.PROBES)
 
     @cached_property
     def gaps(self) -> tuple[Period, ...]:
@@ -223,8 +230,41 @@ class MeasuredRequests:
                 filled = filled._insert(part, self._estimate_rate(gap[0]))
         return replace(filled, probes=probes)
 
+    def add_probed_failures(self) -> MeasuredRequests:
+        """Return it with the failures of its `probes`, at the usual traffic, wherever they are twice those counted.
+
+        A proxy cannot count the requests that never reach it, but a probe from outside fails with them. Each counted
+        outage is compared by itself, and so is each time between two, so that a large failure hides no other.
+        """
+        if self.probes is None:
+            return self
+        averaged = self.probes.average_scattered()
+        failures = [span for span in self.probes.list_spans() if span.fails_requests]
+        result = self
+        for period in self._find_undercounted(averaged):
+            for span in (span.clip(period) for span in failures if span.overlaps(period)):
+                if part := averaged.clip((span.start, span.end)):
+                    is_reduced = self._select([(span.start, span.end)])
+                    usual = replace(self, shares=np.where(is_reduced, np.nan, self.shares))
+                    result = result._insert(part, usual._estimate_rate(span.start))
+        return result
+
+    def _find_undercounted(self, probes: MeasuredRequests) -> Iterator[Period]:
+        """Yield its outages, and the times between them, in which probes show more than twice its failures."""
+        failures = (span for span in self.list_spans() if span.fails_requests)
+        bounds = list(self.period)
+        for outage in group_overlapping(failures, lambda span: (span.start, span.end)):
+            bounds += [outage[0].start, outage[-1].end]
+        margin_s = max(STRAY_SAMPLES * probes.resolution_s, self.resolution_s)
+        for period in pairwise(sorted(set(bounds))):
+            counted, probed = self.clip(period), probes.clip(period)
+            if not (counted and probed) or counted.failed_s is None:
+                continue
+            if (probed.failed_s or 0.0) - margin_s > 2 * counted.failed_s:
+                yield period
+
     def _insert(self, probes: MeasuredRequests, per_second: float) -> MeasuredRequests:
-        """Return it with probes in a gap, unless its counters rose across that by twice what the probes explain."""
+        """Return it with probes in place of its own samples, unless its counters rose by twice what they explain."""
         edges = np.union1d(self.edges, probes.edges)
         seconds = np.diff(edges)
 
@@ -283,7 +323,7 @@ class MeasuredRequests:
         states = [_classify_share(share, self.min_failed_share) for share in shares.tolist()]
         first = 0
         is_lost = (self.lost > np.nan_to_num(self.failed)).tolist()
-        kinds = zip(states, is_lost, self._select(self.probed).tolist(), strict=True)
+        kinds = zip(states, is_lost, self.is_probed.tolist(), strict=True)
         for (state, is_mostly_lost, is_probed), run in groupby(kinds):
             after = first + len(list(run))
             origin = self.probes if self.probes and is_probed else self

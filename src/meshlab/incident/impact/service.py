@@ -362,7 +362,7 @@ class Impact:
             return f"about {format_requests(count)} requests failed at the spec's peak rate"
         is_probed = self.requests.compute_share(self.requests.probed)
         bound = "at least " if not self.is_fully_measured else "about " if is_probed else ""
-        basis = ", at the usual traffic where only probes ran" if is_probed else ""
+        basis = ", at the usual traffic where only probes show them" if is_probed else ""
         return f"{bound}{format_requests(count)} requests failed{basis}"
 
     def _describe_failures(self) -> Iterator[str]:

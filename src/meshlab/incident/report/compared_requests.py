@@ -15,7 +15,7 @@ import numpy as np
 from meshlab.base.units import humanize_duration
 from meshlab.incident.impact.requests import MeasuredRequests
 from meshlab.incident.impact.service import Impact, format_requests
-from meshlab.incident.impact.spans import Period, Source
+from meshlab.incident.impact.spans import Period
 from meshlab.incident.report.runs import count_unserved
 from meshlab.model.states import DEGRADED_SHARE
 from meshlab.simulate.requests.course import RequestCourse, RequestRow
@@ -103,10 +103,12 @@ class ComparedRequests:
         worst_share = float((np.maximum(self.observed_s, self.predicted_s) / self.measured.seconds).max())
         low, high = np.quantile(self.course.failed_seconds, [0.25, 0.75])
         chance_s = min(float(high - low), TOLERANCE_SHARE * total_s)
-        if self.measured.source is Source.PROBES:
-            shares = self.predicted_s / self.measured.seconds
-            variance = float((self.predicted_s * (1 - shares)).sum()) * step_s
-            chance_s += _PROBE_DEVIATIONS * math.sqrt(max(variance, 0.0))
+        probes = self.measured.probes or self.measured
+        shares = self.predicted_s / self.measured.seconds
+        variance = (
+            float((self.predicted_s * (1 - shares))[self.measured.is_probed].sum()) * probes.resolution_s
+        )
+        chance_s += _PROBE_DEVIATIONS * math.sqrt(max(variance, 0.0))
         return TOLERANCE_SHARE * total_s + worst_share * step_s + chance_s
 
     @property
@@ -129,11 +131,13 @@ class ComparedRequests:
         """Return the failed requests on both sides."""
         assert self.measured is not None
         observed_s, predicted_s = float(self.observed_s.sum()), float(self.predicted_s.sum())
-        count = count_unserved(self.impact)
-        if self.course.chain.rate and count is not None:
-            stale = self.impact.stale_requests or 0.0
-            observed = f"{format_requests(count - stale)} requests"
-            observed += f" and gave {format_requests(stale)} stale answers" * bool(stale)
+        unserved = count_unserved(self.impact)
+        if self.course.chain.rate and unserved is not None:
+            observed = f"{format_requests(unserved.failed)} requests"
+            if unserved.lost:
+                observed += f" and lost about {format_requests(unserved.lost)}"
+            if unserved.stale:
+                observed += f" and gave {format_requests(unserved.stale)} stale answers"
             predicted = self.course.describe_failed()
         else:
             observed = f"{humanize_duration(round(observed_s))} of its traffic"

@@ -223,7 +223,9 @@ def compare(
         ]
     symptoms += _compare_vault_pods(vault_pods, summary, runs, zero)
     symptoms += _compare_scraped_machines(summary, topology, runs, zero)
-    predicted = _add_replicas(prediction.typical(), topology)
+    # A chain is drawn alike on both sides: by its requests if they give its observed states, or else by its replicas.
+    by_requests = () if summary.watched else (requests[name].course for name in sorted(counted))
+    predicted = _add_replicas(apply_requests(prediction, by_requests).typical(), topology)
     loads = set(map(str, replay.loads))
     predicted = replace(predicted, events=tuple(one for one in predicted.events if one.text not in loads))
     seen = apply_requests(prediction, (compared.course for compared in requests.values()))

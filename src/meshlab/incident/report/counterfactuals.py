@@ -57,7 +57,7 @@ class RequestSaving(NamedTuple):
     """The failed requests of a chain without and with a change, and their difference, in seconds of its traffic.
 
     `per_second` turns them into requests; it is 0 if the rate is unknown. `is_failover` means that requests failed
-    only until a lost replica was noticed. `stale_share` of those seconds were stale answers in the evidence.
+    only until a lost replica was noticed. `shares` divides those seconds as the evidence does.
     """
 
     was: float
@@ -65,14 +65,15 @@ class RequestSaving(NamedTuple):
     saved: Quantiles
     per_second: float
     is_failover: bool = False
-    stale_share: float = 0.0
+    shares: Unserved = Unserved(failed=1.0)
 
     def to_requests(self, seconds: float) -> float:
         """Return the failed requests in some seconds; NaN if there are some, but the rate is unknown."""
-        return seconds and seconds * (self.per_second or math.nan) * (1 - self.stale_share)
+        return seconds and seconds * (self.per_second or math.nan) * self.shares.failed
 
-    def to_stale_answers(self, seconds: float) -> float:
-        return seconds * self.per_second * self.stale_share
+    def to_unserved(self, seconds: float) -> Unserved:
+        """Return the requests in some seconds, by what became of them."""
+        return Unserved(*(seconds * self.per_second * share for share in self.shares))
 
 
 @dataclass(frozen=True)
@@ -341,7 +342,7 @@ def _compare(
         was, would = _list_downtimes(today, service), _list_downtimes(changed, service)
         requests = None
         if service in today.courses and service in changed.courses:
-            unserved = conditions.unserved.get(service, Unserved(math.inf))
+            unserved = conditions.unserved.get(service)
             requests = _compare_requests(today.courses[service], changed.courses[service], unserved)
             requests = requests._replace(is_failover=_only_fails_over(today, service))
         result = Counterfactual(
@@ -351,19 +352,23 @@ def _compare(
             yield result
 
 
-def _compare_requests(today: RequestCourse, changed: RequestCourse, unserved: Unserved) -> RequestSaving:
+def _compare_requests(
+    today: RequestCourse, changed: RequestCourse, unserved: Unserved | None
+) -> RequestSaving:
     """Count both in seconds of today's traffic, because a design of the user's can have another rate.
 
     Where the replay fails more than the `unserved` requests of the evidence, a change saves its share of those.
     """
     rate, predicted_s = today.chain.rate, today.median_failed_s
     scale = changed.chain.rate / rate if rate and changed.chain.rate else 1.0
-    was_s = min(predicted_s, unserved.total / rate) if rate else predicted_s
+    was_s = min(predicted_s, unserved.total / rate) if rate and unserved else predicted_s
     share = was_s / predicted_s if predicted_s else 1.0
     savings = _subtract(today.failed_seconds, [scale * seconds for seconds in changed.failed_seconds])
     low, mid, high = (share * min(saved_s, predicted_s) if saved_s > 0 else saved_s for saved_s in savings)
-    stale_share = unserved.stale and unserved.stale / unserved.total
-    return RequestSaving(was_s, was_s - mid, (low, mid, high), rate, stale_share=stale_share)
+    saving = RequestSaving(was_s, was_s - mid, (low, mid, high), rate)
+    if unserved and unserved.total:
+        return saving._replace(shares=Unserved(*(count / unserved.total for count in unserved)))
+    return saving
 
 
 def _subtract(was: Sequence[float], would: Sequence[float]) -> Quantiles:

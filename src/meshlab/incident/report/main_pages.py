@@ -7,7 +7,6 @@ import re
 import textwrap
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import pairwise
 from typing import NamedTuple
 
 from meshlab.base.reporting.blocks import (
@@ -20,10 +19,8 @@ from meshlab.base.reporting.blocks import (
     Table,
     to_plain_text,
 )
-from meshlab.incident.detect.bursts import group_overlapping
 from meshlab.incident.detect.formatting import format_count, join_names, shorten_text, summarize_names
-from meshlab.incident.episodes.scope import seconds
-from meshlab.incident.impact.service import MIN_PAUSE_S, format_requests
+from meshlab.incident.impact.service import format_requests
 from meshlab.incident.report.actions import Action
 from meshlab.incident.report.blocks import COUNTERFACTUALS, build_table
 from meshlab.incident.report.facts import STATED, WRITTEN, Milestone, ReportFacts
@@ -171,13 +168,7 @@ def _describe_extent(facts: ReportFacts) -> str:
 
 def _describe_pauses(facts: ReportFacts) -> str:
     """Return the clause on the times between two outages in which no service failed."""
-    services = facts.assessment.services
-    bounds = [(spans[0].start, spans[-1].end) for one in services for spans in one.outages]
-    bounds += [
-        (seconds(one.start), seconds(one.end)) for impact in services for one in impact.client_failures
-    ]
-    groups = group_overlapping(bounds, lambda one: (one[0], one[1] + MIN_PAUSE_S))
-    pauses = [(max(end for _, end in earlier), later[0][0]) for earlier, later in pairwise(groups)]
+    pauses = facts.assessment.pauses
     if len(pauses) > MAX_RELAPSES:
         return f", with {len(pauses)} pauses"
     ranges = join_names(" to ".join(map(facts.clock.format_time, pause)) for pause in pauses)

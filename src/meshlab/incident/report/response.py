@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from meshlab.base.reporting.blocks import Table
 from meshlab.incident.episodes.scope import seconds
+from meshlab.incident.impact.spans import Period
 from meshlab.incident.report.facts import DETECTION, RESPONSE, WRITTEN, Milestone, ReportFacts
 
 EARLY_WARNING_S = 600.0
@@ -72,25 +73,39 @@ def _find_first(entries: Iterable[Milestone], text: str) -> Milestone | None:
 
 def tabulate_response(response: Response, facts: ReportFacts) -> Table:
     """Return the three durations, each with the moments between which it was measured."""
+    began, detected = response.began, response.detected
     durations = (
-        ("Time to detect", response.began, response.detected, "the evidence has no alert"),
+        ("Time to detect", began, detected, "the evidence has no alert", []),
+        ("Time to respond", detected or began, response.responded, "no response is recorded", []),
         (
-            "Time to respond",
-            response.detected or response.began,
-            response.responded,
-            "no response is recorded",
+            "Time to recover",
+            began,
+            response.recovered,
+            "the evidence shows no recovery",
+            facts.assessment.pauses,
         ),
-        ("Time to recover", response.began, response.recovered, "the evidence shows no recovery"),
     )
     rows, evidence = [], []
-    for name, start, end, missing in durations:
+    for name, start, end, missing, pauses in durations:
         if start and end:
-            moments = [f"{moment.text} ({facts.clock.format_time(moment.time)})" for moment in (start, end)]
-            rows.append((name, _format_delay(end.time - start.time, facts), " to ".join(moments)))
+            rows.append((name, *_describe_duration(start, end, pauses, facts)))
         else:
             rows.append((name, "unknown", "the start is unknown" if end else missing))
         evidence.append(end.evidence[:1] if start and end else ())
     return Table("", ("measure", "duration", "basis"), tuple(rows), tuple(evidence))
+
+
+def _describe_duration(
+    start: Milestone, end: Milestone, pauses: Sequence[Period], facts: ReportFacts
+) -> tuple[str, str]:
+    """Return the time between two moments without some pauses, and how it was measured."""
+    basis = " to ".join(f"{one.text} ({facts.clock.format_time(one.time)})" for one in (start, end))
+    paused_s = sum(last - first for first, last in pauses)
+    if pauses:
+        basis += (
+            f", without {'pauses' if pauses[1:] else 'a pause'} of {facts.clock.format_duration(paused_s)}"
+        )
+    return _format_delay(end.time - start.time - paused_s, facts), basis
 
 
 def _format_delay(delay_s: float, facts: ReportFacts) -> str:

@@ -39,10 +39,15 @@ class TrafficStep(NamedTuple):
 
 
 class Unserved(NamedTuple):
-    """The `total` of `count_unserved`, and the `stale` answers among them."""
+    """The requests that failed, never arrived or got a stale answer. The request model fails all of them."""
 
-    total: float
+    failed: float
+    lost: float = 0.0
     stale: float = 0.0
+
+    @property
+    def total(self) -> float:
+        return self.failed + self.lost + self.stale
 
 
 @dataclass(frozen=True)
@@ -89,7 +94,7 @@ class Conditions:
             if impact.requests and (steps := _fit_steps(impact.requests, zero)):
                 traffic[impact.service] = steps
             if (count := count_unserved(impact)) is not None:
-                unserved[impact.service] = Unserved(count, impact.stale_requests or 0.0)
+                unserved[impact.service] = count
         return replace(self, traffic=traffic, unserved=unserved)
 
     def run(self, design: Topology, scenario: Scenario, replicates: int) -> Run:
@@ -116,10 +121,10 @@ class Conditions:
         return Run(design, scenario, prediction, rates, loads)
 
 
-def count_unserved(impact: Impact) -> float | None:
-    """Return the requests that failed, never arrived or got a stale answer. The model counts all of them as failed."""
-    others = impact.lost_requests + (impact.stale_requests or 0.0)
-    return None if impact.failed_requests is None and not others else (impact.failed_requests or 0.0) + others
+def count_unserved(impact: Impact) -> Unserved | None:
+    """Return the requests that a service did not serve; None if their number is unknown."""
+    unserved = Unserved(impact.failed_requests or 0.0, impact.lost_requests, impact.stale_requests or 0.0)
+    return unserved if unserved.total or impact.failed_requests is not None else None
 
 
 def _list_loads(chain: str, steps: list[TrafficStep], horizon_s: float) -> Iterator[Fault]:

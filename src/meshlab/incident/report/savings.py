@@ -124,11 +124,23 @@ def _describe_losses(effects: Sequence[Counterfactual]) -> str:
         if one.service not in counts
     ]
     if counts:
-        stale = sum(one.requests.to_stale_answers(abs(one.gain_s)) for one in effects if one.requests)
-        failed = f"{format_requests(sum(counts.values()))} failed requests to {join_names(counts)}"
-        phrases[:0] = [failed] * (any(counts.values()) or not stale)
-        phrases += [f"{format_requests(stale)} stale answers"] * bool(stale)
+        others = _describe_other_savings(effects)
+        if any(counts.values()) or not others:
+            phrases.insert(
+                0, f"{format_requests(sum(counts.values()))} failed requests to {join_names(counts)}"
+            )
+        phrases += others
     return join_names(phrases)
+
+
+def _describe_other_savings(effects: Sequence[Counterfactual]) -> list[str]:
+    """Return the lost requests and the stale answers of some effects. They are no part of the failed requests."""
+    savings = [one.requests.to_unserved(abs(one.gain_s)) for one in effects if one.requests]
+    counts = {
+        "lost requests": sum(one.lost for one in savings),
+        "stale answers": sum(one.stale for one in savings),
+    }
+    return [f"{format_requests(count)} {noun}" for noun, count in counts.items() if count]
 
 
 def _describe_price(result: Counterfactual) -> str:
@@ -152,9 +164,9 @@ def _format_saved_requests(result: Counterfactual) -> str:
     if result.requests is None:
         return ""
     if result.requests.per_second:
-        stale = result.requests.to_stale_answers(result.gain_s)
-        rest = f", and {format_requests(stale)} stale answers" if stale else ""
-        return format_requests(result.requests.to_requests(result.gain_s)) + rest
+        failed = format_requests(result.requests.to_requests(result.gain_s))
+        sign = "-" if result.gain_s < 0 else ""
+        return ", and ".join([failed, *(sign + text for text in _describe_other_savings([result]))])
     return f"{_format_signed(round(result.gain_s))} of traffic"
 
 

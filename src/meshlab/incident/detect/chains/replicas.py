@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import combinations, pairwise
 from statistics import median
-from typing import Any
+from typing import Any, NamedTuple
 
 from meshlab.incident.detect.capture import Capture
 from meshlab.incident.detect.chains.readings import YOUNG_CHAIN_HEIGHT, ReplicaReadings
@@ -35,6 +35,13 @@ MAX_SILENCE_S = 3600.0
 _SOURCES = ("probe", "metrics", "log", "events", "consensus metrics", "consensus log")
 """The sources of a replica's heads, the most direct first. A consensus client counts slots, and not blocks."""
 RUNNING_STATUSES = ("Running", "NotReady")
+
+
+class _BlockTime(NamedTuple):
+    """The time between a network's blocks. If it `may_be_lag`, a replica that keeps this rate need not follow."""
+
+    seconds: float
+    may_be_lag: bool = False
 
 
 @dataclass(frozen=True, eq=False)
@@ -125,8 +132,8 @@ def build_histories(
         readings.sort(key=lambda one: one.time)
         if not readings:
             continue
-        block_s = _get_block_time(replica, readings, [its_readings for _, its_readings in siblings])
-        intervals = _derive_intervals(replica, readings, bounds, block_s)
+        block_time = _get_block_time(replica, readings, [its_readings for _, its_readings in siblings])
+        intervals = _derive_intervals(replica, readings, bounds, block_time)
         until = min(max(end, capture.at) if replica.is_dated else end, within[1])
         if until - max(readings[-1].time, intervals[-1].end) > MIN_LIMIT_S:
             unknown = replace(intervals[-1], state=ReplicaState.UNKNOWN, evidence=(), height=None, reason="")
@@ -134,7 +141,7 @@ def build_histories(
         # Silence adds no doubt to a stall that the replica's own lines show.
         is_silent = is_silent and not intervals[-1].reason
         is_silent = is_silent and len(readings) > 1 and readings[-2].time - intervals[-1].start < MIN_LIMIT_S
-        histories.append(ReplicaHistory(replica, readings, intervals, block_s, is_silent))
+        histories.append(ReplicaHistory(replica, readings, intervals, block_time.seconds, is_silent))
     return histories
 
 
@@ -144,20 +151,25 @@ def _get_limit(replica: ReplicaReadings, block_s: float) -> float:
 
 
 def _derive_intervals(
-    replica: ReplicaReadings, readings: Sequence[Reading], bounds: Sequence[Reading], block_s: float
+    replica: ReplicaReadings, readings: Sequence[Reading], bounds: Sequence[Reading], block_time: _BlockTime
 ) -> list[StateInterval]:
     """Return the states that the heights and the other reports show. Those reports reach as far as `bounds`."""
-    limit_s = _get_limit(replica, block_s)
+    limit_s = _get_limit(replica, block_time.seconds)
     intervals = list(
         replica_states.derive_states(
             readings,
-            block_s,
+            block_time.seconds,
             limit_s=limit_s,
             workload=replica.workload,
             replica=replica.name,
             machine=replica.machine,
         )
     )
+    if block_time.may_be_lag:
+        intervals = [
+            replace(one, state=ReplicaState.UNKNOWN) if one.state is ReplicaState.FOLLOWING else one
+            for one in intervals
+        ]
     first, last = intervals[0], intervals[-1]
     unknown = replace(first, state=ReplicaState.UNKNOWN, evidence=(), height=None)
     if bounds and first.start - bounds[0].time >= MIN_LIMIT_S:
@@ -226,23 +238,25 @@ def _read_capture(
 
 def _get_block_time(
     replica: ReplicaReadings, readings: Sequence[Reading], network: Sequence[Sequence[Reading]]
-) -> float:
-    """Return mainnet's block time at that date, or the measured one if the heights show another."""
+) -> _BlockTime:
+    """Return mainnet's block time at that date, or the measured one if the heights show another.
+
+    Heights alone cannot tell a slow chain from replicas that lag alike. A reported head age can.
+    """
     chain = CHAINS[replica.role]
     nominal_s = chain.get_block_interval(readings[-1].time if replica.is_dated else math.inf)
     is_young = all((one.height or 0) < YOUNG_CHAIN_HEIGHT for one in readings)
     if replica.network not in ("", MAINNET) or (is_young and chain.earlier_block_intervals):
-        return replica_states.measure_block_time(network, nominal_s)
-    return _measure_shared_block_time(network, nominal_s, get_max_head_age_s(replica.role)) or nominal_s
+        return _BlockTime(replica_states.measure_block_time(network, nominal_s))
+    block_s = _measure_shared_block_time(network, nominal_s, get_max_head_age_s(replica.role)) or nominal_s
+    has_ages = any(one.head_age_s is not None for its_readings in network for one in its_readings)
+    return _BlockTime(block_s, may_be_lag=block_s > nominal_s and not has_ages)
 
 
 def _measure_shared_block_time(
     network: Sequence[Sequence[Reading]], nominal_s: float, limit_s: float
 ) -> float | None:
-    """Return the block time of two replicas that stay level and never have the nominal one.
-
-    Replicas that lag do so at their own speeds, so these follow their chain, unless one reports a lag.
-    """
+    """Return the block time of two level replicas that never have the nominal one, unless one reports a lag."""
     if any((one.head_age_s or 0.0) > limit_s for readings in network for one in readings):
         return None
     heads = ([(one.time, one.height) for one in readings if one.height] for readings in network)

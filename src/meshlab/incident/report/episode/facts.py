@@ -90,7 +90,7 @@ def collect_facts(
     if (statement := summary.selected.statement) and statement.faults:
         setup = build_setup(incident, summary)
         faults = setup.scenario.faults
-        milestones += tuple(list_stated_milestones(setup))
+        milestones += tuple(list_stated_milestones(setup, incident.topology, impacts))
     onset = find_onset(summary, milestones)
     is_stated = statement is not None
     trigger = get_trigger(summary)

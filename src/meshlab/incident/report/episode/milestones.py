@@ -30,6 +30,7 @@ from meshlab.incident.report.response import EARLY_WARNING_S
 from meshlab.incident.report.timeline import MAX_EARLIER_CHANGES
 from meshlab.incident.summary.evidence import FirstError
 from meshlab.incident.summary.records import Summary
+from meshlab.model import Topology
 from meshlab.model.chains.states import ReplicaState
 from meshlab.simulate.scenario.kinds.interface import format_target
 from meshlab.simulate.scenario.kinds.table import KINDS
@@ -74,9 +75,30 @@ def list_milestones(incident: Incident, summary: Summary, impacts: Sequence[Impa
     )
 
 
-def list_stated_milestones(setup: FindingScenario) -> Iterator[Milestone]:
-    """Yield the start of each stated fault, and its stated end unless the next fault of its target begins then."""
+def list_stated_milestones(
+    setup: FindingScenario, topology: Topology, impacts: Sequence[Impact]
+) -> Iterator[Milestone]:
+    """Yield the start of each stated fault, and its stated end unless something else shows what happened then.
+
+    That is the next fault of its target, or for errors the measured end of the failed requests.
+    """
     starts = {(fault.at, format_target(fault)) for fault in setup.scenario.faults if fault.targets}
+
+    def has_stated_end(fault: Fault) -> bool:
+        if fault.targets and (fault.until, format_target(fault)) in starts:
+            return False
+        if fault.kind != "errors":
+            return True
+        members = topology.platform.list_service_members(fault.targets[0])
+        outages = (outage for impact in impacts if impact.service in members for outage in impact.outages)
+        stated = setup.zero + fault.at, setup.zero + fault.until
+        return not any(
+            outage[-1].fails_requests
+            and outage[-1].has_ended
+            and any(span.overlaps(stated) for span in outage)
+            for outage in outages
+        )
+
     simultaneous = group_by(setup.scenario.faults, lambda fault: (fault.at, fault.lasts))
     for faults in simultaneous.values():
         first = faults[0]
@@ -84,7 +106,7 @@ def list_stated_milestones(setup: FindingScenario) -> Iterator[Milestone]:
         yield Milestone(
             round(setup.zero + first.at, 3), STATED, describe_together(faults), stored_text=stored
         )
-        ended = [one for one in faults if not one.targets or (one.until, format_target(one)) not in starts]
+        ended = list(filter(has_stated_end, faults))
         if ended and 0 < first.lasts < math.inf:
             stored = "end of the fault" + (f": {stored}" if len(simultaneous) > 1 else "")
             yield Milestone(
