@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import meshlab
-from meshlab.api.incidents.project_evidence import find_project_evidence
+from meshlab.api.incidents.loading import find_project_evidence
 from meshlab.model.spec import data_file
 
 EXAMPLE = data_file("examples") / "lost-site"

@@ -12,7 +12,7 @@ import pytest
 from command_line import CliResult
 
 from fakes.probe_samples import write_leader_failure
-from meshlab.commands.incidents.recording import RecordingProgress
+from meshlab.commands.incidents.watching import RecordingProgress
 from meshlab.commands.output import show_activity
 from meshlab.incident.record import SAMPLES_FILE
 from meshlab.model.spec import reference
@@ -216,7 +216,7 @@ def test_incident_output_is_short_and_leads_with_cause(
     meshlab: Callable[..., CliResult], raw_recording: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("COLUMNS", "100")
-    monkeypatch.setattr("meshlab.commands.incidents.recording.LOG_INTERVAL_S", float("inf"))
+    monkeypatch.setattr("meshlab.commands.incidents.watching.LOG_INTERVAL_S", float("inf"))
     refused = meshlab("incident", str(raw_recording))
     assert refused.returncode == 2 and "--spec SPEC" in refused.stderr
     result = meshlab("incident", str(raw_recording), "--spec", REFERENCE)

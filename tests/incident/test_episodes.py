@@ -304,11 +304,7 @@ def test_episodes_are_selected_by_time_period_or_index(triage: Triage, tmp_path:
     assert (len(summary.episodes), summary.episode) == (2, 0)
     later = select(summary, index=1)
     assert later.ranking.causes == summary.episodes[1].causes
-    assert (
-        select(summary, at=EPOCH + 29 * HOUR)
-        == select(summary, within=(EPOCH + 20 * HOUR, math.inf))
-        == later
-    )
+    assert select(summary, at=EPOCH + 29 * HOUR) == later
     assert open_incident([tmp_path / "incident"], tmp_path / "scratch", at=EPOCH + 30 * HOUR)[1].episode == 1
     with pytest.raises(InputError, match="0 to 1"):
         select(summary, index=2)

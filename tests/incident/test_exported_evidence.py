@@ -6,7 +6,7 @@ import re
 import pytest
 
 from meshlab.commands.incidents.printing import format_diagnosis
-from meshlab.incident.episodes.signs import find_failure_sign
+from meshlab.incident.episodes.selection import find_failure_sign
 from meshlab.incident.summary.serialization import to_json
 from support.chain_evidence import load_files
 

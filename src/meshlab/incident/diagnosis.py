@@ -264,6 +264,13 @@ def _select_varied_bursts(bursts: Iterable[Burst], limit: int) -> list[Burst]:
     return sorted(first_by_template.values(), key=exceeds_log_limit)[:limit]
 
 
+def _quote_shifts(finding: IncidentFinding) -> list[Json]:
+    texts = (finding.text, *map(describe_shift, finding.shifts[1:]))
+    return [
+        serialize_citation(shift["place"], text) for shift, text in zip(finding.shifts, texts, strict=True)
+    ]
+
+
 class _DiagnosisWriter:
     """Builds the JSON objects, and fills in their original lines with a single read at the end."""
 
@@ -464,11 +471,9 @@ class _DiagnosisWriter:
                 for finding in (*findings, *effects)
                 if self._metric_places.intersection(finding.proof[:1])
             ][:MAX_LINES]
-            document["quote"] = quotes[0]
-            others = (location for location in locations if location not in self._metric_places)
-            document["for"] = [*({**one, "raw": one["text"]} for one in quotes), *self._cite_lines(others)]
+            document |= self._serialize_series(quotes, locations)
         if lead.finding and lead.finding.shifts:
-            document |= self._serialize_shifts(lead.finding)
+            document |= self._serialize_series(_quote_shifts(lead.finding), lead.finding.proof)
         return document | self._serialize_root(cause, cause.root, document) if cause.root else document
 
     def _cite_unexplained(self, unexplained: Sequence[Signal]) -> list[Json]:
@@ -484,14 +489,9 @@ class _DiagnosisWriter:
                 lines.append(self._cite_line(place, "raw"))
         return lines
 
-    def _serialize_shifts(self, finding: IncidentFinding) -> Json:
-        """Return the keys of a cause whose evidence is series. Log lines follow as examples."""
-        texts = (finding.text, *map(describe_shift, finding.shifts[1:]))
-        quotes = [
-            serialize_citation(shift["place"], text)
-            for shift, text in zip(finding.shifts, texts, strict=True)
-        ]
-        examples = self._cite_lines(place for place in finding.proof if place not in self._metric_places)
+    def _serialize_series(self, quotes: Sequence[Json], places: Iterable[str]) -> Json:
+        """Return the keys of a cause whose evidence is series. The log lines among `places` follow as examples."""
+        examples = self._cite_lines(place for place in places if place not in self._metric_places)
         return {"quote": quotes[0], "for": [*({**one, "raw": one["text"]} for one in quotes), *examples]}
 
     def _serialize_root(self, cause: Hypothesis, root: RootCause, document: Json) -> Json:

@@ -7,7 +7,7 @@ import json
 import pytest
 from detector_harness import make_detector, run_detectors
 
-from meshlab.incident.detect import certificates, connectivity
+from meshlab.incident.detect import clocks, connectivity
 
 
 def make_vault_line(second: int, text: str, level: str = "ERROR") -> str:
@@ -135,7 +135,7 @@ def make_etcd_rejection(error: str) -> str:
 
 def test_remote_tls_alert_is_a_generic_rejection() -> None:
     (finding,) = run_detectors(
-        certificates.detect_rejected_certificates,
+        clocks.detect_rejected_certificates,
         {"etcd-m-1.log": make_etcd_rejection("remote error: tls: bad certificate")},
     )
     assert finding.fault == "certificate-shown"
@@ -153,8 +153,8 @@ def test_eof_before_handshake_is_a_health_check() -> None:
 
 
 @pytest.mark.parametrize("stamp", ["", "2026/05/02 03:04:05 ", "2026-05-02T03:04:05.181Z "])
-def test_coredns_loop_is_detected(stamp: str) -> None:
-    lines = f"{stamp}[INFO] CoreDNS-1.5.0\n{stamp}[FATAL] plugin/loop: Loop (127.0.0.1:3 -> :53) detected\n"
+def test_coredns_loop_is_detected(timestamp: str) -> None:
+    lines = f"{timestamp}[INFO] CoreDNS-1.5.0\n{timestamp}[FATAL] plugin/loop: Loop (127.0.0.1:3 -> :53) detected\n"
     (finding,) = run_detectors(make_detector("dns-loop", "dns", "name-gone"), {"log.txt": lines})
     assert (finding.component, finding.fault) == ("coredns", "dns-loop")
 

@@ -13,10 +13,9 @@ from fakes.sample_evidence import FILES, write_evidence
 from meshlab.base.reporting.blocks import Code
 from meshlab.incident.pipeline import analyse_files, load_summary
 from meshlab.incident.record import Incident
-from meshlab.incident.report.document import Report
+from meshlab.incident.report.document import Report, read_quotes
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import MAX_LINES, lines
-from meshlab.incident.report.quotes import read_quotes
 from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewer
 from meshlab.views.plots.lanes import render_swimlanes
 from support import needs

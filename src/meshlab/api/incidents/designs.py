@@ -16,6 +16,8 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+import pandas as pd
+
 from meshlab.api import arguments
 from meshlab.api.incidents.frames import tabulate_counterfactuals
 from meshlab.api.incidents.inputs import PathArgument
@@ -28,12 +30,12 @@ from meshlab.incident.report.counterfactuals import (
     Counterfactual,
     evaluate_design,
 )
-from meshlab.incident.report.designs import adapt_faults, find_obstacle
+from meshlab.incident.report.designs import adapt_faults, find_blocker
 from meshlab.incident.report.episode.replay import (
     CauseSimulation,
     NotSimulated,
     has_stated_cause,
-    judge_on_incident,
+    resolve_on_incident_day,
 )
 from meshlab.incident.report.savings import (
     MISMATCH_NOTE,
@@ -49,8 +51,6 @@ from meshlab.model.topology import UnknownComponent
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
-    import pandas as pd
-
     from meshlab.api.design import Design
 
 _log = logging.getLogger(__name__)
@@ -204,9 +204,9 @@ def _replay_design(
 ) -> tuple[list[Counterfactual], str]:
     """Return the effects of a design, and what could not be compared."""
     actual, scenario, shared = simulation.topology, simulation.setup.scenario, simulation.setup.shared
-    if obstacle := find_obstacle(actual, adapt_faults(actual, scenario, design, shared), design):
-        return [], f"{name}: {obstacle}. A design must keep the names of the machines and sites that failed."
-    changed = judge_on_incident(design, incident, summary)
+    if blocker := find_blocker(actual, adapt_faults(actual, scenario, design, shared), design):
+        return [], f"{name}: {blocker}. A design must keep the names of the machines and sites that failed."
+    changed = resolve_on_incident_day(design, incident, summary)
     effects = evaluate_design(
         actual,
         scenario,

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
+from meshlab.incident.report.actions import Action
 from meshlab.incident.report.facts import Milestone
 from meshlab.incident.report.from_logs.changes import get_trigger, list_changes
 from meshlab.incident.report.from_logs.content import quotes
@@ -15,11 +16,10 @@ from meshlab.incident.report.from_logs.summary import numbers, seconds
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.summary.causes import Cause
 from meshlab.incident.summary.records import Summary
+from meshlab.model import Topology
 
 if TYPE_CHECKING:
-    from meshlab.incident.report.actions import Action
     from meshlab.incident.report.counterfactuals import Counterfactual
-    from meshlab.model import Topology
 
 TIME_DTYPE = "datetime64[us, UTC]"
 TEXT_DTYPE = "string"

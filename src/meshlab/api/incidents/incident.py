@@ -11,6 +11,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
+import pandas as pd
+
 from meshlab.api.arguments import check_integer, require_widgets
 from meshlab.api.incidents import frames
 from meshlab.api.incidents.base import AnalysedIncident
@@ -26,24 +28,24 @@ from meshlab.api.incidents.outputs import check_output_file, link_path, write_ou
 from meshlab.api.result import Table, finish_plot
 from meshlab.base.folders import write_document
 from meshlab.incident.episodes.selection import select
-from meshlab.incident.rank.scenario import NO_DESIGN, has_topology
+from meshlab.incident.impact.assessment import assess_impact
+from meshlab.incident.rank.scenario import NO_DESIGN, FindingScenario, has_topology
 from meshlab.incident.record import get_requested_period
 from meshlab.incident.report.from_logs.overview import MAX_LINES, build_overview, format_sections
 from meshlab.incident.report.from_logs.summary import list_confirmed, numbered, numbers, period
 from meshlab.incident.store.events import require_unchanged_sources
 from meshlab.model import InputError, MeshlabError, Topology
 from meshlab.model.topology import UnknownComponent
+from meshlab.simulate.scenario.scenario import Scenario
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
-    import pandas as pd
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
     from meshlab.api.incidents.designs import Counterfactuals
     from meshlab.api.incidents.replay import IncidentReplay
     from meshlab.api.incidents.statement import IncidentStatement
-    from meshlab.simulate.scenario.scenario import Scenario
     from meshlab.views.panels.components.panel import Panel
     from meshlab.views.panels.incident import IncidentPanel
 
@@ -288,7 +290,6 @@ class Incident(AnalysedIncident):
         ``predicted_p05_s``, ``predicted_p50_s`` and ``predicted_p95_s`` need a cluster, and a cause to simulate.
         """
         from meshlab.api.incidents.outages import tabulate_outages
-        from meshlab.incident.impact.assessment import assess_impact
 
         impact = assess_impact(self._stored_incident, self._summary)
         topology = self._stored_incident.topology
@@ -327,9 +328,7 @@ class Incident(AnalysedIncident):
             Nothing was stated, and the first cause cannot be simulated.
         """
         from meshlab.api.incidents.replay import IncidentReplay
-        from meshlab.incident.rank.scenario import FindingScenario
         from meshlab.incident.report.episode.replay import NotSimulated, simulate_setup
-        from meshlab.simulate.scenario.scenario import Scenario
 
         if isinstance(simulation := self._simulation, NotSimulated):
             if not self._is_stated or self.topology is None:
@@ -464,14 +463,14 @@ class Incident(AnalysedIncident):
             report = self._build_report(self.counterfactuals(designs)._list_simulated() if designs else ())
             files: Mapping[Path, str | bytes]
             if file.suffix.lower() == ".html":
-                pictures = report_figures.render_report_figures(report)
-                files = {file: report_figures.render_report_page(report, pictures)}
+                images = report_figures.render_report_figures(report)
+                files = {file: report_figures.render_report_page(report, images)}
             else:
-                pictures = report_figures.render_overview(report)
+                images = report_figures.render_overview(report)
                 is_temporary = self._folder.is_relative_to(self._temporary_dir)
-                files = report_figures.render_markdown_files(report, file, pictures, links=not is_temporary)
+                files = report_figures.render_markdown_files(report, file, images, links=not is_temporary)
             write_document(files, overwrite=overwrite)
-            return link_path(file, preview=report_figures.render_preview(report, pictures))
+            return link_path(file, preview=report_figures.render_preview(report, images))
 
     def export_replay(self, path: PathArgument) -> Path:
         """Write the replay widget as an ``.html`` page that needs no kernel, and return its path.
@@ -501,7 +500,6 @@ class Incident(AnalysedIncident):
         )
 
     def _build_replay_panel(self) -> IncidentPanel:
-        from meshlab.incident.impact.assessment import assess_impact
         from meshlab.incident.report.episode.replay import CauseSimulation
         from meshlab.views.panels.incident import IncidentPanel
 

@@ -1,7 +1,8 @@
-"""`load_incident`: validate its arguments, parse the evidence and return an `Incident`."""
+"""`load_incident`: validate its arguments, find and parse the evidence, and return an `Incident`."""
 
 from __future__ import annotations
 
+import os
 import shutil
 import weakref
 from collections.abc import Iterable, Mapping, Sequence
@@ -9,10 +10,11 @@ from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory, mkdtemp
-from typing import Any
+from typing import Any, NamedTuple
 
 from meshlab.api.arguments import check_integer, explain_call_errors
 from meshlab.api.differences import resolve_snapshot
+from meshlab.api.example_spec import add_example_inputs
 from meshlab.api.incidents.incident import Incident
 from meshlab.api.incidents.inputs import (
     PathArgument,
@@ -21,14 +23,17 @@ from meshlab.api.incidents.inputs import (
     parse_timestamp,
     resolve_source_paths,
 )
-from meshlab.api.incidents.project_evidence import find_project_evidence
+from meshlab.api.scaffold import EVIDENCE_FILE, SNAPSHOT_FILE
+from meshlab.base.parsing import read_text
 from meshlab.importers.snapshot import Snapshot
 from meshlab.importers.snapshot.storage import save_snapshot
 from meshlab.incident.edits.storage import EditsRead, load_edits
 from meshlab.incident.graph.alerts import read_alert
 from meshlab.incident.loading import open_incident
+from meshlab.incident.record import HEADER_FILE
 from meshlab.model import InputError, Topology
-from meshlab.model.spec import load
+from meshlab.model.spec import data_file, load
+from meshlab.model.spec.load import parse
 from meshlab.views.progress_bar import NotebookProgressBar
 
 _ARGUMENT_BY_OPTION = {
@@ -41,6 +46,10 @@ _ARGUMENT_BY_OPTION = {
     "--rules": "rules",
 }
 """The argument of `load_incident` for each command-line option that an error can name."""
+_EXAMPLE_NOTE = (
+    "This is a synthetic example, not your cluster: the project has no evidence."
+    " Run a drill, or put logs in `logs/` beside the spec."
+)
 
 
 @explain_call_errors
@@ -173,3 +182,61 @@ def _note_edits(paths: Sequence[Path], *, is_stored_elsewhere: bool) -> EditsRea
         else:
             read.add_files(path)
     return read
+
+
+class ProjectEvidence(NamedTuple):
+    """What to read, and a note that tells the user. `cluster` is None if the evidence has its own."""
+
+    path: Path
+    cluster: Topology | None
+    note: str
+
+
+def find_project_evidence(cluster: Topology) -> ProjectEvidence:
+    """Return the newest evidence in the folder of a cluster's spec, or else a bundled example."""
+    spec = Path(cluster.origin)
+    if not spec.is_file():
+        message = f"is needed, because {cluster.name} was not loaded from a project"
+        raise InputError.single("source", message, "pass the path of a file or folder")
+    project = spec.absolute().parent
+    headers = [*project.glob(f"*/{HEADER_FILE}"), *project.glob(f"*/*/{HEADER_FILE}")]
+    stored = {header.parent: header.stat().st_mtime for header in headers}
+    raw = {path: _find_last_change(path) for path in _list_raw_evidence(project)}
+    changed_at = {path: time for path, time in (raw | stored).items() if time is not None}
+    if not changed_at:
+        return _choose_example(cluster)
+    newest, *older = sorted(changed_at, key=lambda path: (changed_at[path], path), reverse=True)
+    note = f"Evidence: `{_format_path(newest, project)}`."
+    if older:
+        note += f" Older, and not read: {', '.join(_format_path(path, project) for path in older)}."
+    # A stored incident remembers the cluster as it was. The spec may have changed since.
+    return ProjectEvidence(newest, None if newest in stored else cluster, note)
+
+
+def _format_path(path: Path, project: Path) -> str:
+    return Path(os.path.relpath(path, project)).as_posix()
+
+
+def _list_raw_evidence(project: Path) -> list[Path]:
+    names = ["logs", SNAPSHOT_FILE]
+    if (project / EVIDENCE_FILE).is_file():
+        names += filter(None, read_text(project / EVIDENCE_FILE).splitlines())
+    return [project / name for name in names]
+
+
+def _find_last_change(path: Path) -> float | None:
+    """Return when a file or the contents of a folder last changed; None if there is no visible file."""
+    entries = [entry for entry in (path, *path.rglob("[!.]*")) if entry.exists()]
+    if not any(entry.is_file() for entry in entries):
+        return None
+    # Folders count too, because a file that is moved or unpacked into one keeps its old time.
+    return max(entry.stat().st_mtime for entry in entries)
+
+
+def _choose_example(cluster: Topology) -> ProjectEvidence:
+    examples = data_file("examples")
+    if any(workload.is_blockchain for workload in cluster.workloads):
+        spec = data_file("hardened.yaml")
+        with_rates = parse(add_example_inputs(spec.read_text(encoding="utf-8")), str(spec))
+        return ProjectEvidence(examples / "lost-site", with_rates, _EXAMPLE_NOTE)
+    return ProjectEvidence(examples / "slow-disk", None, _EXAMPLE_NOTE)

@@ -7,7 +7,9 @@ for which `_fold_rows` gives a noun to count them by.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+import pandas as pd
 
 from meshlab.api.incidents.frames import FLOAT_DTYPE, TEXT_DTYPE, build_frame, sort_chains_first
 from meshlab.api.result import SHOWN, Table, as_warnings, format_name_list
@@ -18,11 +20,7 @@ from meshlab.incident.impact.spans import Source
 from meshlab.incident.report.formatting import BUDGET
 from meshlab.incident.report.headline import describe_impact
 from meshlab.incident.store.events import format_rfc3339
-
-if TYPE_CHECKING:
-    import pandas as pd
-
-    from meshlab.model import Topology
+from meshlab.model import Topology
 
 _PREDICTION_COLUMNS = dict.fromkeys(("predicted_p05_s", "predicted_p50_s", "predicted_p95_s"), FLOAT_DTYPE)
 _IMPACT_COLUMNS = {

@@ -7,7 +7,10 @@ The base class `Result` displays `_answer` as the title, the table of `_display_
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Literal
+
+import pandas as pd
 
 from meshlab.api.incidents.frames import sort_chains_first
 from meshlab.api.incidents.inputs import TimeArgument
@@ -15,16 +18,15 @@ from meshlab.api.result import SHOWN, Result, as_warnings, build_frame, finish_p
 from meshlab.base.units import humanize_duration
 from meshlab.incident.edits.statement import parse_clock_time
 from meshlab.incident.impact.service import Impact
+from meshlab.incident.report.compared_requests import describe_failed_shares, list_failed_shares
 from meshlab.incident.report.comparison import LABELS
 from meshlab.incident.report.episode.replay import NO_USERS_NOTE, CauseSimulation
-from meshlab.incident.report.failed_shares import describe_failed_shares, list_failed_shares
 from meshlab.incident.report.runs import count_unserved
 from meshlab.model import InputError, Topology
 from meshlab.model.topology import UnknownComponent
 from meshlab.views.tables import Paragraph
 
 if TYPE_CHECKING:
-    import pandas as pd
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
@@ -75,9 +77,9 @@ class IncidentReplay(Result):
         impacts = {impact.service: impact for impact in self._comparison.impact.services}
         requests = self._comparison.requests
         rows = []
-        for name, outlook in self._simulation.prediction.services.items():
+        for name, replayed in self._simulation.prediction.services.items():
             impact = impacts.get(name, Impact(name))
-            downtimes = impact.downtime_s, outlook.p05, outlook.p50, outlook.p95
+            downtimes = impact.downtime_s, replayed.p05, replayed.p50, replayed.p95
             unserved = count_unserved(impact) if impact.requests else None
             observed = unserved.total if unserved else None
             predicted = requests[name].course.median_failed_requests if name in requests else None
@@ -146,8 +148,6 @@ class IncidentReplay(Result):
 
     def diagram(self, at: TimeArgument = None) -> Figure | Axes:
         """Draw the cluster as observed and as simulated, at a clock time in UTC. The default is the worst moment."""
-        from datetime import UTC, datetime
-
         from meshlab.views.plots.replay import plot_replay_diagrams
 
         observed = self._comparison.observed

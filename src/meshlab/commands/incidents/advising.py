@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.base.errors import InputError
 from meshlab.base.messages.suggestions import suggest_names
 from meshlab.commands.output import (
     Json,
@@ -21,10 +22,10 @@ from meshlab.commands.output import (
     split_list_option,
 )
 from meshlab.commands.screen import format_result
-from meshlab.model import InputError, Topology
 
 if TYPE_CHECKING:
     from meshlab.incident.advise.condition import ClusterCondition
+    from meshlab.model import Topology
 
 MAX_DEAD_VOTERS = 9
 """The largest N in ``--state GROUP=dead-voter:N``. A dead voter is a Raft member without a machine."""

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from meshlab.base.environment.extras import require_modules
-from meshlab.base.errors import LiveError
+from meshlab.base.errors import InputError, LiveError
 from meshlab.base.folders import hold_folder, stage_folder
 from meshlab.base.messages.sanitize import format_count, join_truncated
 from meshlab.base.units import humanize_bytes
@@ -29,7 +29,6 @@ from meshlab.commands.output import (
     show_activity,
 )
 from meshlab.commands.screen import format_screen
-from meshlab.model import InputError
 
 if TYPE_CHECKING:
     from meshlab.incident.collect.collection import CollectedEvidence

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from meshlab.base.errors import InputError
 from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.commands.incidents.evidence import Episode, Folder
 from meshlab.commands.output import Json, errors_as_options, print_result
-from meshlab.model import InputError
 
 if TYPE_CHECKING:
     from meshlab.api.incidents.incident import Incident

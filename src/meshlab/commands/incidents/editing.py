@@ -6,11 +6,11 @@ from typing import Annotated, Any
 
 import typer
 
+from meshlab.base.errors import InputError
 from meshlab.base.parsing import parse_yaml
 from meshlab.commands.incidents.corrections import require_incident_folder
 from meshlab.commands.incidents.evidence import Episode, Folder
 from meshlab.commands.output import Json, errors_as_options, print_result
-from meshlab.model import InputError
 
 MAX_LISTED_EVENTS, MAX_WIDTH = 16, 116
 _EVENT_PATTERN = re.compile(r"\s*((?:\d{4}-\d\d-\d\d[T ])?\d\d?:[\d:.Z+-]+)[ =]+(.+)", re.DOTALL)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from meshlab.base.errors import InputError
 from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.commands.incidents.times import parse_time_option, parse_time_window
 from meshlab.commands.output import (
@@ -28,7 +29,6 @@ from meshlab.commands.output import (
 )
 from meshlab.commands.snapshot import FromCluster, Kubeconfig, Timeout, bind_context, parse_timeout
 from meshlab.commands.strict import Problems, Strict
-from meshlab.model import InputError
 
 if TYPE_CHECKING:
     from meshlab.incident.summary.records import Summary
@@ -183,7 +183,7 @@ def triage(
 
 
 def _find_problems(summary: Summary) -> Problems:
-    """Judge the state at the end of the evidence, whichever episode is shown."""
+    """Check the state at the end of the evidence, whichever episode is shown."""
     if summary.ongoing:
         return Problems(failed=["a fault is ongoing"])
     unchecked = [file.path for file in summary.unread]

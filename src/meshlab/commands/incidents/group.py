@@ -1,5 +1,6 @@
 """The `meshlab incident` command group. `incident FOLDER` is short for `incident explain FOLDER`."""
 
+from collections.abc import Callable
 from typing import Any
 
 import typer
@@ -31,16 +32,27 @@ class DefaultCommandGroup(Group):
 app = typer.Typer(
     cls=DefaultCommandGroup,
     no_args_is_help=True,
-    help="Collect and analyse incident evidence.\n\n`meshlab incident FOLDER` is short for `incident"
-    " explain FOLDER`.",
+    help="Gather the evidence of an incident, and write its post-mortem.\n\n"
+    "`meshlab incident FOLDER` is short for `incident explain FOLDER`.",
 )
-app.command(DEFAULT_COMMAND)(causes.explain)
-app.command("cause")(corrections.cause)
-app.command("edit")(editing.edit)
-app.command("watch")(watching.watch)
-app.command("collect")(collecting.collect)
-app.command("ingest")(evidence.ingest)
-app.command("events")(evidence.events)
-app.command("serve")(serving.serve)
-app.command("keep")(regression_cases.keep)
-app.command("recheck")(regression_cases.recheck)
+COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
+    "Gather the evidence": {
+        "collect": collecting.collect,
+        "ingest": evidence.ingest,
+        "watch": watching.watch,
+    },
+    "Write the post-mortem": {
+        DEFAULT_COMMAND: causes.explain,
+        "events": evidence.events,
+        "cause": corrections.cause,
+        "edit": editing.edit,
+    },
+    "Use a saved incident": {
+        "serve": serving.serve,
+        "keep": regression_cases.keep,
+        "recheck": regression_cases.recheck,
+    },
+}
+for section, commands in COMMANDS.items():
+    for name, command in commands.items():
+        app.command(name, rich_help_panel=section)(command)

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.units import humanize_duration
-from meshlab.commands.output import table
 from meshlab.views.terminal import format_for_terminal, get_terminal_width
+from meshlab.views.text_table import text_table
 
 if TYPE_CHECKING:
     from meshlab.incident.live_analysis.analysis import LiveAnalysis
@@ -197,7 +197,7 @@ def _render_unhealthy(rows: Sequence[Sequence[str]], max_lines: int) -> list[str
         title = (
             f"unhealthy (also {join_truncated(others, MAX_UNRESPONSIVE_NAMES)})" if others else "unhealthy"
         )
-        lines = table(title, ["component", "state", "since", "why"], rows[:count]).split("\n")
+        lines = text_table(title, ["component", "state", "since", "why"], rows[:count]).split("\n")
         if count == 1 or len(lines) <= max_lines:
             return lines
         count -= 1

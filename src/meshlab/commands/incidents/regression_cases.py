@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.base.errors import CheckFailed, InputError
 from meshlab.base.messages.sanitize import format_count
 from meshlab.commands.incidents.evidence import Folder
-from meshlab.commands.output import Json, Overwrite, print_result, progress_bar, table
-from meshlab.model import CheckFailed, InputError
+from meshlab.commands.output import Json, Overwrite, print_result, progress_bar
+from meshlab.views.text_table import text_table
 
 if TYPE_CHECKING:
     from meshlab.incident.cases import CaseResult
@@ -78,7 +79,7 @@ def recheck(
     ranks = [new_result.rank for *_, new_result in results if new_result.rank]
     top_one = ranks.count(1)
     top_three = sum(rank <= 3 for rank in ranks)
-    text = table("", ["incident", "cause", "rank", "ranked first instead"], rows)
+    text = text_table("", ["incident", "cause", "rank", "ranked first instead"], rows)
     entries = [
         {
             "incident": str(folder),

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from meshlab.base.environment.extras import require_modules, require_posix
+from meshlab.base.errors import InputError
 from meshlab.commands import ctrl_c
 from meshlab.commands.incidents.evidence import open_masked
 from meshlab.commands.output import ensure_writable, print_notice
-from meshlab.model import InputError
 
 if TYPE_CHECKING:
     from meshlab.emulate.saved_cluster import SavedCluster

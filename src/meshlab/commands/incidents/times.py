@@ -3,7 +3,7 @@
 import math
 import time
 
-from meshlab.model import InputError
+from meshlab.base.errors import InputError
 
 
 def parse_time_option(option: str, text: str, *, from_logs: bool = False) -> float:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
-from math import inf
+import sys
+import time
+from math import inf, isinf
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Self
 
 import typer
 
@@ -17,7 +19,6 @@ from meshlab.commands.incidents.live_display import (
     build_final_change,
     format_saved_message,
 )
-from meshlab.commands.incidents.recording import RecordingProgress
 from meshlab.commands.output import (
     Json,
     Spec,
@@ -29,6 +30,7 @@ from meshlab.commands.output import (
     print_notice,
     print_result,
     resolve_target,
+    update_status_line,
 )
 from meshlab.commands.screen import format_screen
 
@@ -41,6 +43,7 @@ RecordingDuration = Annotated[
 ]
 Folder = Annotated[Path, typer.Option("--output", "-o", help="output directory")]
 Interval = Annotated[str, typer.Option("--interval", help="time between probes")]
+LOG_INTERVAL_S = 20.0
 
 
 def observe(
@@ -148,3 +151,29 @@ def _summarize_recording(timeline: Timeline, output: Path, verbose: bool) -> str
         verbose=verbose,
         closing=[format_saved_message(output)],
     )
+
+
+class RecordingProgress:
+    """Displays the time recorded so far and the unresponsive components: in place on a terminal, else periodically."""
+
+    def __init__(self) -> None:
+        self._last_logged = time.monotonic()
+
+    def show(self, text: str) -> None:
+        if sys.stderr.isatty():
+            update_status_line(text)
+        elif time.monotonic() - self._last_logged >= LOG_INTERVAL_S:
+            self._last_logged = time.monotonic()
+            print_notice(text)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        update_status_line("")
+
+    def __call__(self, now: float, end: float, unresponsive: str) -> None:
+        """Show `now` of `end` seconds. `end` is infinite for a recording that runs until Ctrl-C."""
+        elapsed = humanize_duration(round(now))
+        elapsed += ", until Ctrl-C" if isinf(end) else f" of {humanize_duration(round(end))}"
+        self.show(elapsed + (f"  no response: {unresponsive}" if unresponsive else ""))

@@ -8,7 +8,10 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from meshlab.base.parsing.coercion import dig
+from meshlab.base.errors import InputError
+from meshlab.base.masking.text import mask_arguments
+from meshlab.base.parsing import YAML_LIMITS, parse_yaml_documents, read_text
+from meshlab.base.parsing.coercion import as_mapping, as_strings, dig
 from meshlab.importers.snapshot import Record, Snapshot
 from meshlab.importers.snapshot.changes.comparison import SnapshotComparison
 from meshlab.importers.snapshot.changes.fields import RESTARTED_AT
@@ -22,11 +25,13 @@ from meshlab.importers.snapshot.health import unix_time
 from meshlab.importers.snapshot.records import Key
 from meshlab.importers.snapshot.services import ServiceResolver
 from meshlab.incident.changes.baseline import merge_baseline
-from meshlab.incident.changes.machines import iter_extra_arguments, iter_machine_changes
 from meshlab.incident.collect.files.source import EvidenceFile
+from meshlab.incident.detect.bursts import group_bursts
+from meshlab.incident.detect.capture import iter_container_statuses
+from meshlab.incident.detect.changes import detect_upgrades
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.graph.focus import Focus
-from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses
+from meshlab.incident.graph.objects import ObjectIndex
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.summary.causes import Cause, Change
 from meshlab.incident.summary.records import Summary
@@ -48,6 +53,14 @@ _FIELDS_BY_FAULT = {
 }
 """The fields that can cause a fault although the pods were Ready at first."""
 MAX_OBJECTS = 20
+SAME_BOOT_S = 180.0
+"""The kernel, the journal and the kubelet report one boot within this time."""
+_PROGRAMS = {
+    "apiserver": "kube-apiserver",
+    "controllermanager": "kube-controller-manager",
+    "scheduler": "kube-scheduler",
+}
+_CONFIG_FILE_PATTERN = re.compile(rf"/({'|'.join(_PROGRAMS)})configs\.[\w.]*yaml$", re.IGNORECASE)
 
 
 def add_changes(
@@ -61,7 +74,7 @@ def add_changes(
     """Return the diagnosis with its history, and with the trigger of each cause."""
     snapshot = objects.snapshot
     changes = list_history(snapshot, objects.capture.at)
-    changes += [*iter_machine_changes(evidence, changes), *iter_extra_arguments(sources, evidence)]
+    changes += [*_iter_machine_changes(evidence, changes), *_iter_extra_arguments(sources, evidence)]
     notes = [note for note in snapshot.source_notes if note.startswith(MIXED_CAPTURES)]
     if baseline is not None:
         if baseline.at and snapshot.at and baseline.at > snapshot.at:
@@ -132,7 +145,7 @@ class _TriggerSelector:
             own.update(self._iter_owners(record))
             needed.update(self._iter_dependencies(record))
         if all(record.kind == "PersistentVolumeClaim" for record in records):
-            # An unbound claim or an absent Service does no harm until a change makes a pod use it.
+            # An unbound claim or an absent Service has no impact until a change makes a pod use it.
             users = (self._keys[label] for label in cause.consequences[:MAX_OBJECTS] if label in self._keys)
             for user in filter(None, (self._objects.find(*key) for key in users)):
                 needed.update(self._iter_owners(user))
@@ -258,3 +271,37 @@ def _is_in_effect(change: ObjectChange) -> bool:
     if change.action == "cordon":
         return bool(change.undo)
     return not (change.action == "scaling" and change.is_repair)
+
+
+def _iter_machine_changes(evidence: Evidence, known: Sequence[ObjectChange]) -> Iterator[ObjectChange]:
+    """Yield the logged boots and version changes, except the reboots that are already `known`."""
+    reboots = [(change.key[2], change.at or 0.0) for change in known if change.action == "reboot"]
+    boots = (row for row in evidence.select("booted") if row.dated and row.component)
+    for machine, (row, *_) in group_bursts(boots, lambda row: row.component, SAME_BOOT_S):
+        if not any(name == machine and abs(at - row.time) <= SAME_BOOT_S for name, at in reboots):
+            yield ObjectChange(("Node", "", machine), "reboot", row.time, "booted", row.evidence)
+    for finding in detect_upgrades(evidence):
+        key = ("Node", "", finding.details["machine"])
+        yield ObjectChange(key, "upgrade", finding.start[1], finding.text, finding.proof[0])
+
+
+def _iter_extra_arguments(sources: Sequence[EvidenceFile], evidence: Evidence) -> Iterator[ObjectChange]:
+    """Yield when Talos last configured each static pod that has extra arguments. It keeps no earlier values."""
+    for source in sources:
+        match = _CONFIG_FILE_PATTERN.search(source.name)
+        if not match or not (machine := source.origin.get("machine")):
+            continue
+        try:
+            resources = parse_yaml_documents(read_text(source.path, YAML_LIMITS), source.name)
+        except InputError:  # The parser has counted the lines of this file as unparsed.
+            continue
+        pod = f"{_PROGRAMS[match[1].lower()]}-{evidence.names.resolve(machine).component or machine}"
+        for resource in resources:
+            arguments = [
+                f"--{name}={','.join(as_strings(dig(value, 'values') or value)) or value}"
+                for name, value in as_mapping(dig(resource, "spec", "extraArgs")).items()
+            ]
+            if arguments:
+                text = f"was configured with the extra arguments {' '.join(mask_arguments(arguments))}"
+                at = unix_time(dig(resource, "metadata", "updated"))
+                yield ObjectChange(("Pod", "kube-system", pod), "edit", at, text, f"{source.name}:1")

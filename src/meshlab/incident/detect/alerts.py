@@ -12,8 +12,7 @@ from itertools import chain
 from meshlab.base.units import humanize_duration
 from meshlab.incident.catalogue.interface import FaultAdvice, FaultDefinition
 from meshlab.incident.detect.bursts import group_by, group_overlapping
-from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows
-from meshlab.incident.detect.row_fields import get_float
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows, get_float
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.alerts import ALERT_EFFECTS, SCRAPE_INTERVAL_S, AlertEffect, format_job
 from meshlab.model.states import State

@@ -286,8 +286,7 @@ def is_shutting_down(record: Record, at: float) -> bool:
 def _is_starting(pod: Record, snapshot: Snapshot, at: float) -> bool:
     restarted = any(
         container.get("restartCount") or dig(container, "state", "terminated", "exitCode")
-        for key in ("initContainerStatuses", "containerStatuses")
-        for container in as_mappings(pod.status.get(key))
+        for container in iter_container_statuses(pod)
     )
     since = pod.health.since
     if pod.health.reason not in _STARTING_REASONS or restarted or since is None:
@@ -344,3 +343,8 @@ def find_controller(snapshot: Snapshot, pod: Record) -> Key | None:
             if owner and owner.get("metadata", "namespace") in ("", pod.namespace):
                 return owner.key
     return None
+
+
+def iter_container_statuses(pod: Record) -> Iterator[dict[str, Any]]:
+    for key in ("initContainerStatuses", "containerStatuses"):
+        yield from as_mappings(pod.status.get(key))

@@ -5,8 +5,14 @@ from collections.abc import Iterator
 
 from meshlab.incident.detect.bursts import build_finding, get_subject, group_bursts, group_by
 from meshlab.incident.detect.formatting import format_occurrences, summarize_names
-from meshlab.incident.detect.interface import Evidence, IncidentFinding, deduplicate_rows, get_machine_name
-from meshlab.incident.detect.row_fields import collect_values, get_float
+from meshlab.incident.detect.interface import (
+    Evidence,
+    IncidentFinding,
+    collect_values,
+    deduplicate_rows,
+    get_float,
+    get_machine_name,
+)
 from meshlab.incident.store.rows import EvidenceRow
 
 _NO_ROUTE_PATTERN = re.compile(r"dial \w+ \d+\.[\d.]+:\d+: connect: network is unreachable")

@@ -16,6 +16,7 @@ from meshlab.incident.collect.files import UnreadFile
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.formatting import join_names, summarize_names
 from meshlab.incident.parse.parsers.state import CHECK_KINDS
+from meshlab.incident.summary.serialization import to_json
 
 CONTROLLERS = ("Deployment", "StatefulSet", "DaemonSet")
 LOG_KIND, METRICS_KIND = "Log", "Metrics"
@@ -69,13 +70,7 @@ class CaptureScope:
         return bool(self.covered) and not self.not_covered and not self.gaps
 
     def to_dict(self) -> dict[str, Any]:
-        return {
-            "complete": self.complete,
-            "summary": self.summary,
-            "covered": list(self.covered),
-            "not_covered": list(self.not_covered),
-            "gaps": list(self.gaps),
-        }
+        return {"complete": self.complete, **to_json(vars(self))}
 
 
 def determine_scope(

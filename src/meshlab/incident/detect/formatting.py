@@ -9,7 +9,7 @@ from meshlab.base.messages.sanitize import format_count as format_count
 from meshlab.base.messages.sanitize import join_names as join_names
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.units import humanize_duration
-from meshlab.incident.detect.row_fields import get_float
+from meshlab.incident.detect.interface import get_float
 from meshlab.incident.store.rows import EvidenceRow
 
 MAX_UNCERTAINTY_S = 30.0

@@ -26,9 +26,9 @@ from meshlab.incident.detect.interface import (
     TimeBounds,
     cite_rows,
     deduplicate_rows,
+    get_float,
     get_machine_name,
 )
-from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
 

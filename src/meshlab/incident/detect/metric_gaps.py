@@ -8,8 +8,7 @@ from dataclasses import dataclass
 from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.formatting import format_time_of_day, summarize_names
-from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows
-from meshlab.incident.detect.row_fields import collect_values, get_float
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows, collect_values, get_float
 from meshlab.incident.parse.parsers.prometheus import GAP_STEP_FACTOR
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.prometheus.clusters import SampledSeries, detect_mixed_clusters, is_infrastructure_metric

@@ -8,8 +8,7 @@ from itertools import pairwise
 from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import build_finding, group_by, split_bursts
 from meshlab.incident.detect.formatting import format_occurrences, join_names
-from meshlab.incident.detect.interface import Evidence, IncidentFinding
-from meshlab.incident.detect.row_fields import get_float
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, get_float
 from meshlab.incident.store.rows import EvidenceRow
 
 PING_HEADER_BYTES = 28

@@ -12,8 +12,7 @@ from typing import Any
 from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.alerts import AlertPeriod, build_symptom, detect_alerts, is_covered
 from meshlab.incident.detect.bursts import group_by
-from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows
-from meshlab.incident.detect.row_fields import get_float
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows, get_float
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.alerts import ALERT_EFFECTS, AlertEffect
 from meshlab.model.states import State
@@ -140,7 +139,7 @@ def _iter_metric_states(evidence: Evidence, service: str) -> Iterator[MonitoredS
     last: MonitoredState | None = None
     for start, end in pairwise(sorted({*by_start, *ends.values()})):
         current = [row for row in (*current, *by_start[start]) if end <= ends[id(row)]]
-        state, proof = _judge_group(service, current, voters, is_complete)
+        state, proof = _classify_group(service, current, voters, is_complete)
         if last and last.state is state:
             last = replace(last, end=end)
             continue
@@ -151,7 +150,7 @@ def _iter_metric_states(evidence: Evidence, service: str) -> Iterator[MonitoredS
         yield last
 
 
-def _judge_group(
+def _classify_group(
     service: str, rows: Sequence[EvidenceRow], voters: int, is_complete: bool
 ) -> tuple[State | None, list[EvidenceRow]]:
     """Return the state that simultaneous samples show, and those that decide it."""

@@ -27,12 +27,12 @@ from meshlab.incident.detect.interface import (
     SignatureMatch,
     deduplicate_rows,
     get_fault_definition,
+    get_int,
     get_machine_name,
     get_time_bounds,
     get_time_span,
 )
 from meshlab.incident.detect.kubernetes.pods import get_pod_name, get_pod_workload
-from meshlab.incident.detect.row_fields import get_int
 from meshlab.incident.detect.subjects import get_failing_program, identify
 from meshlab.incident.parse.blocks import ANSI_ESCAPE_PATTERN
 from meshlab.incident.store.rows import EvidenceRow, sort_rows
@@ -122,13 +122,13 @@ class RecoveryIndex:
 
 
 def detect_signature_findings(
-    evidence: Evidence, recoveries: RecoveryIndex, excused: Collection[str] = ()
+    evidence: Evidence, recoveries: RecoveryIndex, ignored: Collection[str] = ()
 ) -> Iterator[IncidentFinding]:
-    """Yield the findings of all signatures, ignoring each ``file:line`` in `excused`."""
+    """Yield the findings of all signatures, ignoring each ``file:line`` in `ignored`."""
     matches = (
         match
         for match in evidence.signature_matches
-        if match.role != "harmless" and match.row.evidence not in excused
+        if match.role != "harmless" and match.row.evidence not in ignored
     )
     groups = group_by(
         matches, lambda match: (match.role, match.fault.id, _resolve_component(match, evidence))

@@ -4,7 +4,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from meshlab.incident.detect import (
-    certificates,
     changes,
     clocks,
     connectivity,
@@ -67,8 +66,8 @@ DETECTORS: tuple[Detector, ...] = (
     peers_of_vault.detect_loopback_addresses,
     # clocks and certificates
     clocks.detect_not_yet_valid_certificates,
-    certificates.detect_expired_certificates,
-    certificates.detect_rejected_certificates,
+    clocks.detect_expired_certificates,
+    clocks.detect_rejected_certificates,
     clocks.detect_clock_skew,
     clocks.detect_clock_steps,
     # machines and the mesh

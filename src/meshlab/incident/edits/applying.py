@@ -66,7 +66,7 @@ def apply_edits(
 
 def _cover_period(episode: EpisodeSummary, statement: EpisodeEdits, summary: Summary) -> EpisodeSummary:
     """Return an episode with the stated period, and with the findings of every episode in it."""
-    start, end = (format_rfc3339(seconds(stamp)) for stamp in (statement.start, statement.end))
+    start, end = (format_rfc3339(seconds(timestamp)) for timestamp in (statement.start, statement.end))
     overlapping = list_overlapping(summary, statement).values()
     return replace(
         episode,

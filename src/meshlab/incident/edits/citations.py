@@ -159,8 +159,8 @@ def _add_parsed_fields(folder: Path, lines: Sequence[CitedLine]) -> Iterator[Cit
 def _search_line(folder: Path, line: CitedLine) -> CitedLine:
     prefix = line.text[:_SEARCH_PREFIX_LENGTH].encode("utf-8", "replace")
     name = PurePosixPath(line.file).name
-    namesakes = (file for file in _list_files(folder) if PurePosixPath(file).name == name)
-    for file in sorted(namesakes, key=lambda file: file != line.file):
+    same_name = (file for file in _list_files(folder) if PurePosixPath(file).name == name)
+    for file in sorted(same_name, key=lambda file: file != line.file):
         with (folder / SOURCES / file).open("rb") as stream:
             numbers = [number for number, text in enumerate(stream, 1) if prefix in text]
         # The text of a JSON or YAML object is a summary, which only its former line number can find.

@@ -25,6 +25,7 @@ from meshlab.incident.impact.selectors import parse_stated_series
 from meshlab.incident.summary.written import ChosenEvent, ReportDetails, TimelineEvent, WriteUp
 from meshlab.model import InputError
 from meshlab.model.components import Component
+from meshlab.model.spec.validation.source_map import YamlSourceMap
 
 MAX_PERIOD = timedelta(days=31)
 _DETAILS = tuple(field.name for field in fields(ReportDetails))
@@ -166,7 +167,6 @@ def read_statement(path: Path) -> EpisodeEdits:
     InputError
         The file is invalid or has a newer format. The error names the line.
     """
-    from meshlab.model.spec.validation.source_map import YamlSourceMap
 
     root = parse_yaml(read_text(path, YAML_LIMITS), str(path))
     source_map = YamlSourceMap(str(path), root)
@@ -273,9 +273,9 @@ def dump_statement(edit: EpisodeEdits) -> str:
     zone = edit.timezone or (near.isoformat()[-6:] if near.utcoffset() else "UTC")
     write_up = edit.write_up
 
-    def format_time(stamp: str | None, *, is_short: bool = True) -> str:
+    def format_time(timestamp: str | None, *, is_short: bool = True) -> str:
         """Return the shortest form that reads as this time. In a repeated hour, that needs the offset."""
-        time = datetime.fromisoformat(str(stamp)).astimezone(get_tzinfo(zone))
+        time = datetime.fromisoformat(str(timestamp)).astimezone(get_tzinfo(zone))
         precision = "auto" if time.second or time.microsecond else "minutes"
         text = time.replace(tzinfo=None).isoformat(" ", precision)
         forms = [text[11:], text] if is_short and abs(time - near) < timedelta(hours=11) else [text]
@@ -291,7 +291,9 @@ def dump_statement(edit: EpisodeEdits) -> str:
     period_offset = "" if edit.timezone or zone == "UTC" else zone
     document = {
         "meshlab": "v1",
-        "period": [format_time(stamp, is_short=False) + period_offset for stamp in (edit.start, edit.end)],
+        "period": [
+            format_time(timestamp, is_short=False) + period_offset for timestamp in (edit.start, edit.end)
+        ],
         "timezone": "" if period_offset else zone,
         "files": {name: {"timezone": own} for name, own in edit.file_zones.items() if name != TABLES},
         "requests": {service: series.to_entry() for service, series in edit.requests.items()},

@@ -36,7 +36,7 @@ class Episode:
 
     @cached_property
     def _dating_signals(self) -> list[Signal]:
-        """The signals that date the episode. Routine errors nearby do not stretch it."""
+        """The signals that date the episode. Routine errors nearby do not extend it."""
         dated = [signal for signal in self.signals if signal.dated]
         return [signal for signal in dated if signal.finding or signal.serious] or dated
 

@@ -33,7 +33,7 @@ def build_probed_signal(finding: IncidentFinding, recording: Timeline) -> Signal
 def add_probed_signals(
     logged: Sequence[Signal], findings: Sequence[IncidentFinding], recording: Timeline
 ) -> list[Signal]:
-    """Return the signals of the logs, judged by the probes, followed by those of the recording's `findings`.
+    """Return the signals of the logs, classified by the probes, followed by those of the recording's `findings`.
 
     The logs reach back before the recording. What ended there is background if the first probes were healthy.
     """
@@ -43,7 +43,7 @@ def add_probed_signals(
     has_recovered = bool(probed) and all(signal.resolved for signal in probed)
     recovered_at = max((signal.last for signal in probed), default=start)
 
-    def judge(signal: Signal) -> Signal:
+    def classify(signal: Signal) -> Signal:
         if signal.confirmed or signal.failing:
             return signal
         is_about_machine = signal.fault and "instance" in signal.fault.leads_to
@@ -57,4 +57,4 @@ def add_probed_signals(
             return replace(signal, resolved=True, resolution=_RECOVERED)
         return signal
 
-    return [*map(judge, logged), *probed]
+    return [*map(classify, logged), *probed]

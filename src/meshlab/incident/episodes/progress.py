@@ -1,4 +1,4 @@
-"""Judge the signals of a chain replica by the blocks that it imported afterwards.
+"""Classify the signals of a chain replica by the blocks that it imported afterwards.
 
 Progress refutes only a stall. A disk can fill up or fail, and a thread can crash, while blocks still arrive.
 

@@ -12,9 +12,9 @@ SHARED_CAUSE = "shared-cause"
 """The key of a stated fault that names its cause. Faults with the same name there are not independent."""
 
 
-def seconds(stamp: str | None) -> float:
+def seconds(timestamp: str | None) -> float:
     """Return the Unix time of an RFC 3339 timestamp, or 0 for None."""
-    return datetime.fromisoformat(stamp).timestamp() if stamp else 0.0
+    return datetime.fromisoformat(timestamp).timestamp() if timestamp else 0.0
 
 
 def period(summary: Summary, margin: float = 0.0) -> tuple[float, float]:

@@ -1,34 +1,29 @@
-"""Select one episode of a diagnosis. A stored incident need not be parsed again for that."""
+"""Select one episode of a diagnosis, and write its headline. A stored incident need not be parsed again for that."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime
 
 from meshlab.base.units import humanize_duration
 from meshlab.incident.episodes.baseline import GAP_S
 from meshlab.incident.episodes.signals import MIN_RECURRENCES, RETRY_S
-from meshlab.incident.episodes.signs import describe_without_episode, find_failure_sign
 from meshlab.incident.graph.alerts import FORECAST_COMMANDS, Alert
-from meshlab.incident.store.rows import UNBOUNDED_WINDOW
+from meshlab.incident.parse.parsers.fallback import guess_level
 from meshlab.incident.summary.evidence import CapturedState
 from meshlab.incident.summary.records import EpisodeSummary, Summary, UnclassifiedError
 from meshlab.model import InputError
+from meshlab.model.chains.states import ReplicaState
 
 UNKNOWN_CAUSE = "cause unknown"
 """The title of an episode that has only unclassified errors and shifted series."""
 MAX_ERRORS = 20
 MAX_BLIP_S = 60.0
 """A resolved episode shorter than this ranks below a recurring fault."""
+_KILL_KINDS = ("killed", "oom-kill", "crash")
 
 
-def select(
-    diagnosis: Summary,
-    *,
-    at: float | None = None,
-    within: tuple[float, float] = UNBOUNDED_WINDOW,
-    index: int | None = None,
-) -> Summary:
+def select(diagnosis: Summary, *, at: float | None = None, index: int | None = None) -> Summary:
     """Return a copy of a diagnosis whose ranking, errors and headline describe one episode.
 
     By default this is the one that fails at capture, else the most severe one. A recurring fault outranks a blip.
@@ -37,22 +32,20 @@ def select(
     ----------
     at
         Select the episode at this time (Unix seconds), or the nearest one.
-    within
-        Consider only episodes that overlap this period (Unix seconds).
     index
         Select by position in ``diagnosis.episodes``.
 
     Raises
     ------
     InputError
-        There is no episode at `index`, or none in the period.
+        There is no episode at `index`.
     """
     episodes = diagnosis.episodes
     if index is None:
         alert = diagnosis.alert
         if alert and at is None and not (alert["firing"] and any(one.resolved is False for one in episodes)):
             at = _parse_time(alert["at"])
-        index = _choose(episodes, at, within)
+        index = _choose(episodes, at)
     elif isinstance(index, bool) or not isinstance(index, int) or not 0 <= index < len(episodes):
         hint = f"use 0 to {len(episodes) - 1}" if episodes else "this incident has no episodes"
         raise InputError.single("episode", f"there is no episode {index!r}", hint)
@@ -84,19 +77,14 @@ def _list_periods(episode: EpisodeSummary) -> list[tuple[float, float]]:
     return [(_parse_time(start), _parse_time(end)) for start, end in periods]
 
 
-def _choose(episodes: Sequence[EpisodeSummary], at: float | None, within: tuple[float, float]) -> int | None:
+def _choose(episodes: Sequence[EpisodeSummary], at: float | None) -> int | None:
     periods = [
-        (index, start, end)
-        for index, episode in enumerate(episodes)
-        for start, end in _list_periods(episode)
-        if not (end < within[0] or start > within[1])
+        (index, start, end) for index, episode in enumerate(episodes) for start, end in _list_periods(episode)
     ]
-    if episodes and not periods:
-        raise InputError.single("--since, --until", "no episode overlaps this period", "use a wider period")
     dated_periods = [period for period in periods if math.isfinite(period[1])]
     if at is not None and dated_periods:
         return _choose_at_time(episodes, dated_periods, at)
-    priorities = {index: _get_priority(episodes[index]) for index, _, _ in periods}
+    priorities = {index: _get_priority(episode) for index, episode in enumerate(episodes)}
     for index in priorities:
         if any(_is_side_effect(episodes[index], episodes[other]) for other in priorities):
             priorities[index] = 0, episodes[index].severity
@@ -139,7 +127,7 @@ def _get_priority(episode: EpisodeSummary) -> tuple[int, float]:
 
 
 def _is_side_effect(episode: EpisodeSummary, outage: EpisodeSummary) -> bool:
-    """Return whether a minor episode of unknown outcome began and fell silent during a notable one."""
+    """Return whether a minor episode of unknown outcome began and ended during a notable one."""
     return episode.resolved is None and not episode.notable and _lies_within(episode, outage)
 
 
@@ -273,3 +261,45 @@ def convert_to_episode(diagnosis: Summary) -> Summary:
         other_errors=diagnosis.unexplained,
         episodes=(episode,) if causes else (),
     )
+
+
+def describe_without_episode(summary: Summary) -> str:
+    """Return the conclusion for evidence in which no episode was found."""
+    sign = find_failure_sign(summary)
+    return f"No cause was identified, but {sign}." if sign else "No known failure pattern was found."
+
+
+def find_failure_sign(summary: Summary) -> str:
+    """Return the clearest sign of a failure that is too brief or vague to form an episode, or an empty string."""
+    return next(_iter_signs(summary), "")
+
+
+def _iter_signs(summary: Summary) -> Iterator[str]:
+    for error in (*summary.active_errors, *summary.other_errors):
+        if error.severity == "critical":
+            yield f"{error.proof[0]} reports a fatal error"
+    background = (summary.findings[entry.finding] for entry in summary.background)
+    kills = [place for finding in background if finding.kind in _KILL_KINDS for place in finding.proof]
+    if len(kills) > 1:
+        yield f"a process was killed or crashed repeatedly, as in {kills[0]}"
+    states = _find_last_states(summary)
+    yield from (f"{name} is {state}" for name, state in states.items() if state is not ReplicaState.FOLLOWING)
+    for log in summary.failing_logs:
+        if any(line.is_last and guess_level(line.raw) in ("error", "critical") for line in log.lines):
+            yield f"the log of {log.name} ends with an error"
+        # A digest has more than the last line only if a message repeats or is an error.
+        is_stuck = any(line.count > 1 or not line.is_last for line in log.lines)
+        if is_stuck and log.is_replica and log.name not in states:
+            yield f"the log of {log.name} shows no progress on its chain"
+    for entry in summary.timeline_entries:
+        if entry.kind == "alert":
+            yield entry.text
+
+
+def _find_last_states(summary: Summary) -> dict[str, ReplicaState]:
+    """Return the last known state of each replica that has one."""
+    return {
+        interval.replica: interval.state
+        for interval in summary.intervals
+        if interval.state is not ReplicaState.UNKNOWN
+    }

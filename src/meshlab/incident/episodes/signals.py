@@ -12,8 +12,13 @@ from meshlab.incident.catalogue.interface import FaultDefinition
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.capture import StatusCheck
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
-from meshlab.incident.detect.interface import Evidence, IncidentFinding, TimeBounds, get_fault_definition
-from meshlab.incident.detect.row_fields import get_float
+from meshlab.incident.detect.interface import (
+    Evidence,
+    IncidentFinding,
+    TimeBounds,
+    get_fault_definition,
+    get_float,
+)
 from meshlab.incident.episodes.baseline import CHRONIC_BURSTS, CHRONIC_S, GAP_S, Baseline, Burst
 from meshlab.incident.graph.logs import ERROR_LEVELS
 from meshlab.incident.graph.objects import CONTROL_PLANE_PODS
@@ -369,7 +374,7 @@ class _History:
 
     def _is_tolerated(self, signal: Signal) -> bool:
         """Return whether errors that last until capture have coexisted with passing status checks all along."""
-        if not (signal.sustained and self._capture.at - signal.last < GAP_S and self._vouched_for(signal)):
+        if not (signal.sustained and self._capture.at - signal.last < GAP_S and self._passes_checks(signal)):
             return False
         age = signal.last - signal.start
         if signal.serious:
@@ -404,7 +409,7 @@ class _History:
         proof = signal.finding.proof if signal.finding else ()
         return next((self._failing[location] for location in proof if location in self._failing), None)
 
-    def _vouched_for(self, signal: Signal) -> bool:
+    def _passes_checks(self, signal: Signal) -> bool:
         """Return whether status checks taken after a signal began pass, and cover the program that logged it."""
         if signal.start > self._capture.checked_at + GAP_S:
             return False
@@ -427,19 +432,19 @@ class _History:
             return True, f"recovery is logged at {signal.finding.recovery}"
         if signal.outdated:
             return True, "the objects that it concerns have since become Ready, finished or been deleted"
-        vouched = self._vouched_for(signal)
+        passes_checks = self._passes_checks(signal)
         passing = "the status checks pass at capture"
         if not signal.dated:
             if signal.age_s > GAP_S and not (signal.fault and signal.fault.persistent):
                 return True, f"last reported {humanize_duration(signal.age_s)} before the events were listed"
-            return (True, passing) if vouched else (None, "the lines have no date")
+            return (True, passing) if passes_checks else (None, "the lines have no date")
         if math.isfinite(self._find_ready_time(signal.component, signal.last)):
             return True, f"{signal.component} became ready afterwards"
         # A log in local time can end after the capture.
         silence = max(self._capture.at, self._baseline.span(signal.file)[1]) - signal.last
         logged = min(self._baseline.span(signal.file)[1] - signal.last, silence)
         if silence <= GAP_S and self._is_in_back_off(signal):
-            if not vouched:
+            if not passes_checks:
                 return False, "its container is waiting to be restarted"
             if signal.sustained and not self._is_during_startup(signal):
                 return None, f"it crashed repeatedly until shortly before capture, although {passing}"
@@ -449,11 +454,11 @@ class _History:
         is_refuted_burst = signal.refuted and signal.count >= SUSTAINED_LINES and signal.role != "cause"
         is_regular = signal.sustained or is_refuted_burst
         timeout = GAP_S if signal.serious and not is_regular else min(max(4 * interval, RETRY_S), GAP_S)
-        if not vouched:  # a short pause does not end hours of errors
+        if not passes_checks:  # a short pause does not end hours of errors
             timeout = max(timeout, (signal.last - signal.start) / 20)
         if silence > timeout:
             quiet = f"not logged in the last {humanize_duration(round(silence / 60) * 60)}"
-            if vouched or (self._capture.nodes_healthy and logged > timeout):
+            if passes_checks or (self._capture.nodes_healthy and logged > timeout):
                 return True, f"{quiet}, and {passing}"
             if persistent:
                 return None, f"{quiet}, but this fault lasts until it is fixed and no recovery is logged"
@@ -465,9 +470,9 @@ class _History:
             if logged > timeout or (self._capture.checks and not signal.serious and not unchecked):
                 return True, quiet
             return None, "its log ends without showing a recovery"
-        if chronic and not persistent and (vouched or (self._capture.passing and not signal.serious)):
+        if chronic and not persistent and (passes_checks or (self._capture.passing and not signal.serious)):
             return True, f"logged routinely, and {passing}"
-        if vouched:
+        if passes_checks:
             if self._is_during_startup(signal) or not (signal.serious or signal.sustained):
                 return True, f"transient, and {passing}"
             if signal.role != "cause" or not (persistent or signal.sustained):

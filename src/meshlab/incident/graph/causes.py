@@ -32,7 +32,7 @@ from meshlab.incident.graph.interface import (
 )
 from meshlab.incident.graph.logs import LogIndex
 from meshlab.incident.graph.machines import explain_platform_check, find_node_pressure
-from meshlab.incident.graph.objects import ObjectIndex
+from meshlab.incident.graph.objects import DEPLOYMENT_POD_PATTERN, ObjectIndex
 from meshlab.incident.graph.ready_pods import find_erring_pods
 from meshlab.incident.graph.servers import ServerChecks
 from meshlab.incident.graph.services import ServiceFailures
@@ -44,8 +44,6 @@ MAX_DETAIL = 160
 _NODE_LAYERS = ("instance", "machine", "service", "node", "pressure")
 _NODE_LOCAL_FAULTS = ("network-plugin", "addresses-used-up", "container-create", "volume", "image")
 """Faults that are likely a node's if they hit several workloads there, and none elsewhere."""
-_GENERATED_POD_NAME_PATTERN = re.compile(r"(.+-[b-df-hj-np-tv-z\d]{5,10})-\w{5}")
-"""The name of a Deployment's pod. Captures its ReplicaSet."""
 
 
 def diagnose_objects(
@@ -79,7 +77,7 @@ def diagnose_objects(
     for (lead, *others), is_needed in _order_groups(groups, consequences, dependencies):
         affected = {failure for root in (lead, *others) for failure in consequences[root]}
         api_error_at = _get_error_time(lead, logs, objects) if dependencies.fails_on_api(lead) else None
-        group = (lead.with_doubt(servers.find_doubt(lead)), *others)
+        group = (lead.with_caveat(servers.find_caveat(lead)), *others)
         name = name_cause(group)
         finding = _build_cause_finding(name, group, objects.capture.at, evidence)
         paths = (failure.path for failure in (*group, *affected) if failure.kind == "Service")
@@ -237,13 +235,13 @@ def _get_replica_key(failure: Failure) -> object:
     """Return a key that the replicas of a workload share. Without their controller, their names show it."""
     workload = failure.workload
     if workload is not None and workload.kind == "Pod":
-        generated = _GENERATED_POD_NAME_PATTERN.fullmatch(workload.name)
-        return (workload.namespace, generated[1]) if generated else workload
+        is_generated = DEPLOYMENT_POD_PATTERN.fullmatch(workload.name)
+        return (workload.namespace, workload.name.rpartition("-")[0]) if is_generated else workload
     return workload or failure.check.name
 
 
 def _get_priority(group: Sequence[Failure], consequence_count: int) -> tuple[object, ...]:
-    """Sort what does harm now first, and then by layer. Within one, prefer a stated reason, and then the larger impact.
+    """Sort active failures first, and then by layer. Within one, prefer a stated reason, and then the larger impact.
 
     A momentary failure cannot explain older ones, so it ranks with the workloads.
     """

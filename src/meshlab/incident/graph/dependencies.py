@@ -13,6 +13,7 @@ from meshlab.base.parsing.coercion import as_mapping, as_strings
 from meshlab.importers.snapshot.health import unix_time
 from meshlab.importers.snapshot.services import ServiceAddress
 from meshlab.incident.detect.bursts import group_by
+from meshlab.incident.detect.capture import CONTROLLER_CHECKS, POD_CHECKS
 from meshlab.incident.graph.clients import (
     GENERIC_NAMES,
     LOOKUP_ERROR_PATTERN,
@@ -98,6 +99,8 @@ class Dependencies:
     def find(self, failure: Failure) -> list[Failure]:
         """Return the failing objects that a failure depends on directly."""
         finders = {
+            **dict.fromkeys(POD_CHECKS, self._find_for_pod),
+            **dict.fromkeys(CONTROLLER_CHECKS, self._find_for_controller),
             "machine": self._find_for_machine,
             "service": self._find_for_service,
             "tunnel": self._find_for_tunnel,
@@ -107,17 +110,9 @@ class Dependencies:
             "node": self._find_for_node,
             "seal": self._find_for_vault,
             "autopilot": self._find_for_vault,
-            "pod": self._find_for_pod,
-            "container": self._find_for_pod,
-            "run": self._find_for_pod,
-            "sealed": self._find_for_pod,
-            ERRORS: self._find_for_pod,
             "job": self._find_for_job,
             "eviction": self._find_for_eviction,
             "reference": self._find_for_client,
-            "deployment": self._find_for_controller,
-            "statefulset": self._find_for_controller,
-            "daemonset": self._find_for_controller,
             "endpoints": self._find_for_endpoints,
         }
         finder = finders.get(failure.check.kind)

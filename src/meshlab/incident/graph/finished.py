@@ -140,7 +140,7 @@ def find_repeated_evictions(objects: ObjectIndex) -> Iterator[Failure]:
         if latest.age_s > max(3 * interval_s, RESTART_WINDOW_S):
             continue
         name = guess_workload_name(latest.pod_name)
-        controller = objects.find_namesake(namespace, name)
+        controller = objects.find_controller_named(namespace, name)
         revision = objects.find("ReplicaSet", namespace, owner) or controller
         is_deleted = controller is None and objects.snapshot.covers("Deployment", namespace)
         if is_deleted or (revision and revision.get("spec", "replicas") == 0):

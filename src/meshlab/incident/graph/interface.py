@@ -1,13 +1,15 @@
 """A failing object, its explanation, and the root causes that follow from them."""
 
 import math
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from meshlab.importers.snapshot import Record
 from meshlab.incident.catalogue.interface import FaultDefinition
-from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.catalogue.patterns import encode_text
+from meshlab.incident.catalogue.table import FAULTS, Catalogue
 from meshlab.incident.detect.capture import DERIVED_LABELS, StatusCheck
 from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.store.events import format_rfc3339
@@ -34,6 +36,12 @@ LAYERS = (
     "workload",
 )
 """The layers of a cluster, from the lowest. Except for two, they are kinds of `StatusCheck`."""
+_MISSING_OBJECT_PATTERN = re.compile(
+    r'\b(?:serviceaccount|secret|configmap|persistentvolumeclaim|runtimeclass)s? "[^"]{1,253}" not found'
+    r"|couldn't find key \S+ in (?:Secret|ConfigMap) \S+|references non-existent (?:secret|config) key: \S+"
+    r"|no PriorityClass with name \S+",
+    re.IGNORECASE,
+)
 
 
 class Line(NamedTuple):
@@ -59,7 +67,7 @@ class Explanation:
         Where that line comes from, such as "its last log lines".
     detail
         A few words that follow the fault's title.
-    doubt
+    caveat
         What is inferred instead of observed. It lowers the confidence.
     """
 
@@ -68,7 +76,7 @@ class Explanation:
     lines: tuple[Line, ...]
     source: str
     detail: str = ""
-    doubt: str = ""
+    caveat: str = ""
 
     @property
     def text(self) -> str:
@@ -76,15 +84,15 @@ class Explanation:
 
     @property
     def confidence(self) -> str:
-        return CONFIDENCES[min(ROLES.index(self.role) + bool(self.doubt), len(CONFIDENCES) - 1)]
+        return CONFIDENCES[min(ROLES.index(self.role) + bool(self.caveat), len(CONFIDENCES) - 1)]
 
 
 def explain(
-    fault_id: str, *lines: Line, source: str, role: str = "", detail: str = "", doubt: str = ""
+    fault_id: str, *lines: Line, source: str, role: str = "", detail: str = "", caveat: str = ""
 ) -> Explanation:
     """Return an explanation by a built-in fault. The role defaults to that of the fault."""
     fault = FAULTS[fault_id]
-    return Explanation(fault, role or fault.role, lines, source, detail, doubt)
+    return Explanation(fault, role or fault.role, lines, source, detail, caveat)
 
 
 @dataclass(frozen=True, eq=False)
@@ -102,7 +110,7 @@ class Failure:
     is_momentary
         Whether it began to fail just before the capture without a stated reason, and may recover by itself.
     is_dormant
-        Whether it is not seen to do harm right now, as a pod between two restarts or a Service without failing clients.
+        Whether it has no visible impact right now, as a pod between two restarts or a Service without failing clients.
     """
 
     kind: str
@@ -113,9 +121,9 @@ class Failure:
     is_momentary: bool = False
     is_dormant: bool = False
 
-    def with_doubt(self, doubt: str) -> Failure:
-        """Return a copy with a doubt, unless its explanation already has one."""
-        return replace(self, explanation=replace(self.explanation, doubt=self.explanation.doubt or doubt))
+    def with_caveat(self, caveat: str) -> Failure:
+        """Return a copy with a caveat, unless its explanation already has one."""
+        return replace(self, explanation=replace(self.explanation, caveat=self.explanation.caveat or caveat))
 
     @property
     def record(self) -> Record | None:
@@ -208,3 +216,25 @@ class ObjectDiagnosis:
                 {**failure.to_dict(), "title": self.names[failure]} for failure in self.unused
             ],
         }
+
+
+def refine(
+    explanation: Explanation, catalogue: Catalogue, *, subject: str, event: str = "pending"
+) -> Explanation:
+    """Replace the general fault of a condition or event by a more specific one, if a rule matches its message.
+
+    `subject` is ``pod`` or ``node``, and `event` is the kind of record that signatures may require.
+    """
+    text = explanation.lines[0].text
+    if subject == "pod" and (missing := _MISSING_OBJECT_PATTERN.search(text)):
+        return replace(explanation, fault=FAULTS["missing-reference"], role="cause", detail=missing[0])
+    program = "kubelet" if subject == "node" else ""
+    for matcher in catalogue.classify(encode_text(text), program, event, "error"):
+        fault = matcher.fault
+        # A node's condition may name any fault of that node. A workload's event concerns a pod or its admission.
+        applies = subject == "node" or fault.subject == "pod" or fault.kind == "webhook" or not fault.group
+        if matcher.role == "fault" and fault.role != "symptom" and applies:
+            return replace(
+                explanation, fault=fault, role="cause" if fault.role == "cause" else explanation.role
+            )
+    return explanation

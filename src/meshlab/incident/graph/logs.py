@@ -13,9 +13,10 @@ from meshlab.importers.snapshot import Record
 from meshlab.incident.collect.files import EvidenceFile
 from meshlab.incident.collect.files.layouts import find_node_folders, infer_node_file_origin
 from meshlab.incident.detect.bursts import group_by
+from meshlab.incident.detect.capture import iter_container_statuses
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.graph.interface import Line
-from meshlab.incident.graph.objects import DEPLOYMENT_POD_PATTERN, ObjectIndex, iter_container_statuses
+from meshlab.incident.graph.objects import DEPLOYMENT_POD_PATTERN, ObjectIndex
 from meshlab.incident.parse.located import SECTION
 from meshlab.incident.parse.parsers.fallback import strip_timestamp
 from meshlab.incident.parse.patterns import lazy_regex

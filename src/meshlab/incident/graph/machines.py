@@ -9,9 +9,8 @@ from meshlab.importers.snapshot.health import unix_time
 from meshlab.incident.catalogue.table import Catalogue
 from meshlab.incident.detect.capture import CHECK_LABELS, StatusCheck
 from meshlab.incident.detect.interface import Evidence
-from meshlab.incident.graph.interface import LOG, STATUS, Explanation, Failure, Line, explain
+from meshlab.incident.graph.interface import LOG, STATUS, Explanation, Failure, Line, explain, refine
 from meshlab.incident.graph.logs import LogIndex, quote_messages
-from meshlab.incident.graph.naming import refine
 from meshlab.incident.graph.objects import ObjectIndex, quote_event
 from meshlab.incident.graph.pods import RESTART_WINDOW_S
 
@@ -45,10 +44,10 @@ def explain_platform_check(
         and objects.capture.at - check.since < MOMENTARY_S
     )
     if is_momentary:
-        explanation = replace(explanation, doubt="its health check has only just begun to fail")
+        explanation = replace(explanation, caveat="its health check has only just begun to fail")
     if check.kind == "apiserver" and objects.snapshot.covers("Node") and objects.snapshot.covers("Pod"):
         is_momentary = True
-        explanation = replace(explanation, doubt="one readiness check failed, but the API served its lists")
+        explanation = replace(explanation, caveat="one readiness check failed, but the API served its lists")
     kind = _KINDS.get(check.kind, CHECK_LABELS[check.kind][0])
     return Failure(kind, check, explanation, is_momentary=is_momentary)
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from meshlab.base.parsing.coercion import dig
 from meshlab.importers.snapshot import Record, Snapshot
 from meshlab.incident.catalogue.table import BUILT_IN
-from meshlab.incident.detect.capture import capture_state
+from meshlab.incident.detect.capture import capture_state, iter_container_statuses
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.graph.alerts import Alert, select_focus
 from meshlab.incident.graph.causes import diagnose_objects
@@ -16,7 +16,7 @@ from meshlab.incident.graph.clients import Clients
 from meshlab.incident.graph.dependencies import is_application_failure
 from meshlab.incident.graph.interface import Failure, ObjectDiagnosis
 from meshlab.incident.graph.logs import LogIndex
-from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses
+from meshlab.incident.graph.objects import ObjectIndex
 from meshlab.model import Topology
 from meshlab.model.profiles.deployment import CHAIN_NAMESPACE
 

@@ -6,16 +6,15 @@ kubectl prints an object in several forms, each with other fields. Lookups use a
 import math
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator
 from functools import cached_property
 from typing import Any
 
 from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_number, as_string, dig
 from meshlab.importers.snapshot import Detail, Record
 from meshlab.importers.snapshot.config_maps import CONFIG_MAP, list_config_map_uses
-from meshlab.importers.snapshot.health import unix_time
+from meshlab.importers.snapshot.health import replica_counts, unix_time
 from meshlab.incident.detect.bursts import group_by
-from meshlab.incident.detect.capture import Capture, find_controller
+from meshlab.incident.detect.capture import Capture, find_controller, iter_container_statuses
 from meshlab.incident.detect.coverage import CONTROLLERS
 from meshlab.incident.graph.interface import Line
 
@@ -29,6 +28,15 @@ ONSET_S = 30.0
 """A pod that started less than this before a failure is suspected of it. This is an estimate."""
 DEPLOYMENT_POD_PATTERN = re.compile(r"(.+)-[b-df-hj-np-tv-z\d]{5,10}-\w{5}")
 _OTHER_POD_PATTERN = re.compile(r"(.+)-(?:\d+|[b-df-hj-np-tv-z\d]{5})")
+_SETUP_REASONS = (
+    "FailedMount",
+    "FailedAttachVolume",
+    "FailedMapVolume",
+    "FailedCreatePodSandBox",
+    "NetworkNotReady",
+)
+"""The kubelet starts no container of a pod until these steps succeed."""
+_RUN_STATES = (("state", "running"), ("state", "terminated"), ("lastState", "terminated"))
 
 
 class ObjectIndex:
@@ -159,13 +167,13 @@ class ObjectIndex:
         """Return what `select` returns. If a table omits the labels, assume the controller with the Service's name."""
         if selected := self.select(service):
             return selected
-        namesake = self.find_namesake(service.namespace, service.name)
-        if namesake is None and service.name == "kube-dns":
-            namesake = self.find_namesake(service.namespace, "coredns")
-        is_comparable = namesake and self.get(service, "spec", "selector") and self.get_labels(namesake)
-        return [namesake] if namesake and not is_comparable else []
+        controller = self.find_controller_named(service.namespace, service.name)
+        if controller is None and service.name == "kube-dns":
+            controller = self.find_controller_named(service.namespace, "coredns")
+        is_comparable = controller and self.get(service, "spec", "selector") and self.get_labels(controller)
+        return [controller] if controller and not is_comparable else []
 
-    def find_namesake(self, namespace: str, name: str) -> Record | None:
+    def find_controller_named(self, namespace: str, name: str) -> Record | None:
         """Return the controller that has the name of a Service."""
         return next(filter(None, (self.find(kind, namespace, name) for kind in CONTROLLERS)), None)
 
@@ -186,9 +194,9 @@ class ObjectIndex:
         events = dict.fromkeys(self.snapshot.events(record))
         if record.kind != "Node":
             # Either the object or its Events may come from a table without a NAMESPACE column.
-            namesakes = self._events_by_name.get((record.kind, record.name), ())
+            same_name = self._events_by_name.get((record.kind, record.name), ())
             events.update(
-                (event, None) for event in namesakes if not (get_namespace(event) and get_namespace(record))
+                (event, None) for event in same_name if not (get_namespace(event) and get_namespace(record))
             )
         # Without ages, the later line is the later Event.
         return sorted(events, key=lambda event: (self.get_event_age(event), -event.line))
@@ -280,6 +288,35 @@ def quote_event(event: Record) -> Line:
     return Line(event.source, f"{as_string(event.get('reason'))}: {message}")
 
 
-def iter_container_statuses(pod: Record) -> Iterator[dict[str, Any]]:
-    for key in ("initContainerStatuses", "containerStatuses"):
-        yield from as_mappings(pod.status.get(key))
+def is_refuted(event: Record, subject: Record, objects: ObjectIndex) -> bool:
+    """Return whether an object has since completed the step that an Event reports as failed."""
+    reason = event.get("reason")
+    if reason == "FailedCreate":
+        return _has_all_pods(subject)
+    if reason == "FailedScheduling":
+        return bool(objects.get_node(subject))
+    if reason not in _SETUP_REASONS:
+        return False
+    start_ages_s = (
+        objects.get_age(dig(status, *state, "startedAt"))
+        for status in iter_container_statuses(subject)
+        for state in _RUN_STATES
+    )
+    return any(age_s is not None and age_s <= objects.get_event_age(event) for age_s in start_ages_s)
+
+
+def was_ready(pod: Record) -> bool:
+    """Return whether an unready pod has been Ready, which shows that its readiness probe can pass."""
+    started, changed = (
+        unix_time(pod.condition(name).get("lastTransitionTime")) for name in ("Initialized", "Ready")
+    )
+    return bool(started and changed and changed > started + 1)
+
+
+def _has_all_pods(controller: Record) -> bool:
+    existing = controller.status.get(
+        "currentNumberScheduled" if controller.kind == "DaemonSet" else "replicas"
+    )
+    if existing is None or controller.condition("ReplicaFailure"):
+        return False
+    return as_number(existing) >= replica_counts(controller.kind, controller.data)[1]

@@ -11,12 +11,11 @@ from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_number, as
 from meshlab.importers.snapshot import Record
 from meshlab.importers.snapshot.health import unix_time
 from meshlab.incident.catalogue.table import Catalogue
+from meshlab.incident.detect.capture import iter_container_statuses
 from meshlab.incident.detect.formatting import summarize_names
-from meshlab.incident.graph.interface import EVENT, LOG, STATUS, Explanation, Line, explain
+from meshlab.incident.graph.interface import EVENT, LOG, STATUS, Explanation, Line, explain, refine
 from meshlab.incident.graph.logs import LogIndex, Message, ProgramLog, is_stack_frame, quote_messages
-from meshlab.incident.graph.naming import refine
-from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses, quote_event
-from meshlab.incident.graph.progress import is_refuted, was_ready
+from meshlab.incident.graph.objects import ObjectIndex, is_refuted, quote_event, was_ready
 from meshlab.incident.parse.parsers.fallback import guess_level
 from meshlab.incident.parse.patterns import lazy_regex
 
@@ -222,7 +221,7 @@ class PodExplainer:
             source=STATUS,
             role="cause",
             detail=f"OOMKilled at {limit}" if limit else "OOMKilled",
-            doubt="" if limit else "its limit is unknown or unset, so the node may have run out of memory",
+            caveat="" if limit else "its limit is unknown or unset, so the node may have run out of memory",
         )
 
     def _explain_waiting(self) -> Explanation | None:
@@ -308,8 +307,8 @@ class PodExplainer:
         fault = "api-server-exits" if self.pod.name.startswith("kube-apiserver-") else "container-exits"
         if self._last_errors:
             is_final = any(map(self.logs.ends_in_error, self._own_logs))
-            doubt = "" if is_final else "the log continues after this error"
-            return explain(fault, *self._last_errors, source=LOG, role="cause", doubt=doubt)
+            caveat = "" if is_final else "the log continues after this error"
+            return explain(fault, *self._last_errors, source=LOG, role="cause", caveat=caveat)
         if self._termination[1].get("message"):
             explanation = explain(fault, self._termination_line, source=STATUS, role="cause")
             return refine(explanation, self.catalogue, subject="pod", event="crash")
@@ -345,8 +344,8 @@ class PodExplainer:
             )
             return explain("probes-fail", probe, *self._last_errors[:2], source=EVENT, role=role)
         if self._last_errors:
-            doubt = "no event shows which probe fails"
-            return explain("probes-fail", *self._last_errors, source=LOG, role="intermediate", doubt=doubt)
+            caveat = "no event shows which probe fails"
+            return explain("probes-fail", *self._last_errors, source=LOG, role="intermediate", caveat=caveat)
         return None
 
 

@@ -93,7 +93,7 @@ def find_erring_pods(
 def _iter_ready_applications(
     objects: ObjectIndex, failures: Sequence[Failure]
 ) -> Iterator[tuple[Record, StatusCheck]]:
-    """Yield the Ready application pods, except in workloads that have a failure which does harm now."""
+    """Yield the Ready application pods, except in workloads that have a failure with an impact now."""
     explained = {failure.workload for failure in failures if not failure.is_dormant}
     for check in objects.capture.checks:
         pod = check.record
@@ -171,8 +171,8 @@ def _build_failure(check: StatusCheck, pod: Record, errors: list[Message], clien
         detail = (
             f"Service {service.name} was recreated with the cluster IP {service.get('spec', 'clusterIP')}"
         )
-        doubt = "the Service's earlier cluster IP is not recorded"
-        explanation = explain("stale-address", *lines, source=LOG, detail=detail, doubt=doubt)
+        caveat = "the Service's earlier cluster IP is not recorded"
+        explanation = explain("stale-address", *lines, source=LOG, detail=detail, caveat=caveat)
     check = replace(
         check,
         kind=ERRORS,

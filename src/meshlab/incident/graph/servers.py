@@ -1,4 +1,4 @@
-"""Judge the failures of clients whose servers appear healthy or were not checked."""
+"""Evaluate the failures of clients whose servers appear healthy or were not checked."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -200,7 +200,7 @@ class ServerChecks:
         )
         return Failure("Service" if address.namespace else "address", check, explanation, service)
 
-    def find_doubt(self, root: Failure) -> str:
+    def find_caveat(self, root: Failure) -> str:
         """Return why a dependency may be to blame for a failure that the object's own error appears to explain."""
         if root.explanation.role != "cause" or not is_application_failure(root):
             return ""

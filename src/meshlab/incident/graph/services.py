@@ -71,7 +71,7 @@ class ServiceFailures:
     def _add(self, failure: Failure, errors: tuple[Line, ...], *, is_certain: bool) -> None:
         explanation = failure.explanation
         explanation = replace(
-            explanation, lines=(*explanation.lines, *errors), doubt="" if errors else NO_CLIENT
+            explanation, lines=(*explanation.lines, *errors), caveat="" if errors else NO_CLIENT
         )
         (self.failures if errors or is_certain else self.unused).append(
             replace(failure, explanation=explanation, is_dormant=not errors)
@@ -138,7 +138,7 @@ class ServiceFailures:
 
     def _explain_missing_endpoints(self, service: Record, selected: list[Record]) -> None:
         selector = as_mapping(self.objects.get(service, "spec", "selector"))
-        namesake = self._find_intended_workload(service)
+        intended = self._find_intended_workload(service)
         errors = self._find_error(service.namespace, service.name)
         key = service.namespace, service.name
         is_dns = key == self.clients.dns[:2]
@@ -164,15 +164,15 @@ class ServiceFailures:
             self._add(failure, errors, is_certain=not is_intended)
         elif not selected:
             text = f"no pod matches the selector {_format_labels(selector)}" if selector else "no endpoints"
-            if namesake and (labels := self.objects.get_labels(namesake)):
-                text += f"; the pods of {namesake.kind} {namesake.name} have {_format_labels(labels)}"
-            elif selector and not namesake and self.objects.is_listed("Deployment", service.namespace):
+            if intended and (labels := self.objects.get_labels(intended)):
+                text += f"; the pods of {intended.kind} {intended.name} have {_format_labels(labels)}"
+            elif selector and not intended and self.objects.is_listed("Deployment", service.namespace):
                 text += "; no workload is named after it"
             explanation = explain("no-endpoints", Line(service.source, text), source=SPEC)
-            is_certain = is_used or (namesake is not None and not self._may_be_empty(service, selector))
+            is_certain = is_used or (intended is not None and not self._may_be_empty(service, selector))
             self._add(Failure("Service", check, explanation, service), errors, is_certain=is_certain)
-        elif namesake and not self.objects.select(service) and namesake.health.state == "up":
-            line = Line(service.source, f"no endpoints, although {namesake.kind} {namesake.name} is ready")
+        elif intended and not self.objects.select(service) and intended.health.state == "up":
+            line = Line(service.source, f"no endpoints, although {intended.kind} {intended.name} is ready")
             failure = Failure("Service", check, explain("no-endpoints", line, source=SPEC), service)
             self._add(failure, errors, is_certain=True)
 
@@ -197,7 +197,7 @@ class ServiceFailures:
         """Return the workload that a Service is named after."""
         names = service.name, service.name.removesuffix("-svc").removesuffix("-service")
         for name in names:
-            if controller := self.objects.find_namesake(service.namespace, name):
+            if controller := self.objects.find_controller_named(service.namespace, name):
                 return controller
         if self.objects.select(service):
             return None
@@ -258,7 +258,7 @@ class ServiceFailures:
             )
         elif not self.objects.is_listed("Service", address.namespace):
             return
-        elif self.objects.find_namesake(address.namespace, address.name):
+        elif self.objects.find_controller_named(address.namespace, address.name):
             if address.port or errors:
                 self._add_missing_service(address, (line, *(error.line for error in errors[:1])))
             return
@@ -270,8 +270,8 @@ class ServiceFailures:
                 f" (did you mean {similar}?)" if similar else ""
             )
             lines = tuple(error.line for error in errors[:1])
-            namesake = self.objects.find("Service", address.namespace, similar)
-            has_port = namesake is not None and address.port in _list_ports(namesake)
+            intended = self.objects.find("Service", address.namespace, similar)
+            has_port = intended is not None and address.port in _list_ports(intended)
             is_certain = has_port or workload.namespace in self.clients.namespaces_with_errors
         explanation = explain("wrong-address", line, source=SPEC, detail=detail)
         failure = Failure(
@@ -325,7 +325,7 @@ class ServiceFailures:
                 continue
             if not self.objects.is_listed("Service", namespace):
                 continue
-            if self.objects.find_namesake(namespace, name):
+            if self.objects.find_controller_named(namespace, name):
                 self._add_missing_service(error.address, (error.line,))
             elif unresolved[0].is_ongoing:
                 self._add_wrong_address(error, f"no Service is named {name}")
@@ -381,7 +381,7 @@ def _explain_unreachable(errors: list[ClientError], node: str) -> Explanation:
         errors[0].line,
         source="its log",
         detail=f"{names} {problem}" + (f" from {node}" if node else ""),
-        doubt="only the client's log shows it",
+        caveat="only the client's log shows it",
     )
 
 

@@ -7,15 +7,15 @@ from meshlab.importers.snapshot import Record
 from meshlab.importers.snapshot.kinds import WORKLOAD_KINDS
 from meshlab.importers.snapshot.records import resolve_namespace
 from meshlab.incident.detect.bursts import group_by
-from meshlab.incident.detect.capture import POD_CHECKS, Capture, StatusCheck, is_shutting_down
-from meshlab.incident.graph.logs import LogIndex
-from meshlab.incident.graph.objects import (
-    ObjectIndex,
-    get_event_subject,
-    get_namespace,
+from meshlab.incident.detect.capture import (
+    POD_CHECKS,
+    Capture,
+    StatusCheck,
+    is_shutting_down,
     iter_container_statuses,
 )
-from meshlab.incident.graph.progress import is_refuted
+from meshlab.incident.graph.logs import LogIndex
+from meshlab.incident.graph.objects import ObjectIndex, get_event_subject, get_namespace, is_refuted
 from meshlab.incident.store.rows import EvidenceRow
 
 SLACK_S = 5.0

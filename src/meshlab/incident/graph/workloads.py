@@ -10,17 +10,20 @@ from meshlab.base.parsing.coercion import as_mappings, as_number, as_string, dig
 from meshlab.importers.snapshot import Detail, Record
 from meshlab.importers.snapshot.health import replica_counts, unix_time
 from meshlab.incident.catalogue.table import Catalogue
-from meshlab.incident.detect.capture import STARTUP_GRACE_S, StatusCheck, is_shutting_down
+from meshlab.incident.detect.capture import (
+    STARTUP_GRACE_S,
+    StatusCheck,
+    is_shutting_down,
+    iter_container_statuses,
+)
 from meshlab.incident.detect.formatting import format_count, summarize_names
-from meshlab.incident.graph.interface import EVENT, LOG, STATUS, Failure, Line, explain
+from meshlab.incident.graph.interface import EVENT, LOG, STATUS, Failure, Line, explain, refine
 from meshlab.incident.graph.logs import LogIndex, ProgramLog, quote_messages
-from meshlab.incident.graph.naming import refine
 from meshlab.incident.graph.objects import (
     CONTROL_PLANE_PODS,
     ObjectIndex,
     get_event_subject,
     get_namespace,
-    iter_container_statuses,
     quote_event,
 )
 from meshlab.incident.graph.pods import RESTART_WINDOW_S, PodExplainer, find_seal_label, get_restart_age
@@ -53,7 +56,7 @@ class WorkloadFailures:
         age_s = self.objects.get_object_age(pod)
         is_probed = explanation.fault.id == "probes-fail" and explanation.role != "cause"
         if is_probed and age_s is not None and age_s < STARTUP_GRACE_S / 5:
-            explanation = replace(explanation, doubt="the pod may still be starting")
+            explanation = replace(explanation, caveat="the pod may still be starting")
         # A pod in a crash loop may become ready after every restart, so its Ready condition is recent.
         back_offs = (event for event in self.objects.list_events(pod) if event.get("reason") == "BackOff")
         starts = (
@@ -116,7 +119,7 @@ class WorkloadFailures:
                     replace(check, kind="container", healthy=False, status=restarts, since=None)
                 )
                 if not self._has_failing_copy(pod):
-                    failure = replace(failure, is_dormant=True).with_doubt(
+                    failure = replace(failure, is_dormant=True).with_caveat(
                         "the pod is ready again since its last restart"
                     )
                 yield failure

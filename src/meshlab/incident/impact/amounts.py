@@ -76,8 +76,8 @@ def convert_series(
 
 
 def _check_meaning(series: SampledSeries) -> None:
-    if series.rival_files:
-        message = f"{series.name[:60]} has different values in {' and '.join(series.rival_files)}"
+    if series.conflicting_files:
+        message = f"{series.name[:60]} has different values in {' and '.join(series.conflicting_files)}"
         raise UnclearSeries.single("requests", message, "give each series a name or a label of its own")
     if _INCREASE_NAME_PATTERN.search(series.name) and not series.is_per_second:
         message = f"{series.name[:60]} does not say in what time it counts requests"

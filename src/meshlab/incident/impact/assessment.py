@@ -21,15 +21,14 @@ from meshlab.incident.episodes.scope import in_scope, seconds
 from meshlab.incident.impact.chains import derive_service_states
 from meshlab.incident.impact.client_failures import select_client_failures
 from meshlab.incident.impact.logs import classify_findings, reopen_findings
-from meshlab.incident.impact.monitoring import iter_monitored_spans, list_probed_spans
 from meshlab.incident.impact.service import MIN_PAUSE_S, Impact
-from meshlab.incident.impact.spans import Period, Span, merge_spans
+from meshlab.incident.impact.spans import Period, Source, Span, merge_spans
 from meshlab.incident.record import Incident, get_service_names, has_spec, has_topology
 from meshlab.incident.store.documents import UNKNOWN_METRIC
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.incident.summary.evidence import UnreadFile
 from meshlab.incident.summary.records import Summary
-from meshlab.model import InputError, Interval, Timeline, Topology
+from meshlab.model import InputError, Interval, State, Timeline, Topology
 
 if TYPE_CHECKING:
     from meshlab.incident.impact.request_series import RequestEvidence
@@ -215,7 +214,7 @@ def assess_recording(recording: Timeline, topology: Topology, period: Period | N
     epoch = recording.epoch or 0.0
     within = period or (epoch, epoch + recording.horizon)
     impacts = (
-        measure_service(name, list_probed_spans(recording, name), within) for name in topology.service_names
+        measure_service(name, _list_probed_spans(recording, name), within) for name in topology.service_names
     )
     if period:
         recording = replace(recording.shifted(epoch - period[0]), horizon=math.inf).clipped(
@@ -227,7 +226,7 @@ def assess_recording(recording: Timeline, topology: Topology, period: Period | N
 def assess_monitored(summary: Summary) -> tuple[Impact, ...]:
     """Return the impact that block heights, metrics and alerts show. Unlike that in logs, it needs only the summary."""
     spans = defaultdict(list, {name: states.spans for name, states in derive_service_states(summary).items()})
-    for name, span in iter_monitored_spans(summary):
+    for name, span in _iter_monitored_spans(summary):
         spans[name].append(span)
     period = _get_stated_period(summary) or find_period(summary, spans.values())
     return _complete(
@@ -296,7 +295,7 @@ def _collect_spans(
         for member in _list_members(incident, name):
             spans[member] = [*(() if has_outage else spans[member]), *states.spans]
     names = get_service_names(incident.topology) if has_topology(incident) else {}
-    for name, span in iter_monitored_spans(summary):
+    for name, span in _iter_monitored_spans(summary):
         for member in _list_members(incident, names.get(name, name)):
             spans[member].append(span)
     return defaultdict(list, spans)
@@ -360,3 +359,33 @@ def _build_timeline(
         if span.is_dated and span.length_s
     )
     return replace(others, horizon=end - start, epoch=start, intervals=(*others.intervals, *intervals))
+
+
+def _iter_monitored_spans(summary: Summary) -> Iterator[tuple[str, Span]]:
+    """Yield each service's name with a state from its metrics or alerts. A summary of 0.5.0 has none."""
+    for monitored in summary.monitored_states:
+        span = Span(
+            State(monitored.state),
+            monitored.start,
+            monitored.end,
+            Source(monitored.source),
+            tuple(monitored.proof),
+            monitored.resolution_s / 2,
+            monitored.resolution_s,
+            monitored.has_ended,
+        )
+        yield monitored.service, span
+
+
+def _list_probed_spans(recording: Timeline, service: str) -> list[Span]:
+    """Return the states of a service in a recording."""
+    epoch = recording.epoch or 0.0
+
+    def convert(interval: Interval) -> Span:
+        has_ended = interval.end < recording.horizon - 1e-6
+        start, end, margin_s = epoch + interval.start, epoch + interval.end, interval.uncertainty
+        return Span(
+            interval.state, start, end, Source.PROBES, interval.evidence, margin_s, 2 * margin_s, has_ended
+        )
+
+    return list(map(convert, recording.get_intervals(service)))

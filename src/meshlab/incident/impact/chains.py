@@ -78,7 +78,7 @@ def derive_service_states(
 def _iter_spans(histories: Sequence[History], count: int, needed: int, resolution_s: float) -> Iterator[Span]:
     """A Service is down while fewer than `needed` replicas can be following, and serves while that many are."""
 
-    def judge(replicas: Sequence[StateInterval]) -> State | None:
+    def classify(replicas: Sequence[StateInterval]) -> State | None:
         failed = sum(interval.state in FAULT_BY_STATE for interval in replicas)
         if count - failed < needed:
             return State.DOWN
@@ -93,7 +93,7 @@ def _iter_spans(histories: Sequence[History], count: int, needed: int, resolutio
     if any(history[-1].start == times[-1] for history in histories):
         periods.append((times[-1], times[-1]))
     parts = [(start, end, list(_iter_states_at(histories, (start + end) / 2))) for start, end in periods]
-    runs = [(state, list(run)) for state, run in groupby(parts, lambda part: judge(part[2]))]
+    runs = [(state, list(run)) for state, run in groupby(parts, lambda part: classify(part[2]))]
     for (state, run), (next_state, next_run) in zip(runs, [*runs[1:], (None, [])], strict=True):
         if state is None:
             continue

@@ -4,25 +4,21 @@ It works on message templates, so it costs one pattern match per distinct messag
 service that its first line names.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.bursts import group_overlapping
 from meshlab.incident.detect.formatting import format_count, summarize_names
 from meshlab.incident.episodes.scope import period, seconds
 from meshlab.incident.store.events import format_rfc3339
+from meshlab.incident.store.templates import LogTemplate
 from meshlab.incident.summary.evidence import ClientFailure
 from meshlab.incident.summary.records import Summary
-
-if TYPE_CHECKING:
-    from meshlab.incident.store.templates import LogTemplate
 
 MIN_DURATION_S = 60.0
 MIN_ERRORS = 5

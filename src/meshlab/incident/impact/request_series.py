@@ -240,8 +240,8 @@ def _select(text: str, all_series: Sequence[SampledSeries]) -> list[SampledSerie
     if found := [series for series in all_series if selector.matches(series.name, series.labels)]:
         return found
     names = list(dict.fromkeys(series.name for series in all_series))
-    if namesake := next((one for one in all_series if one.name.lower() == selector.name.lower()), None):
-        labels = ", ".join(f'{label}="{value}"' for label, value in namesake.labels.items())
+    if similar := next((one for one in all_series if one.name.lower() == selector.name.lower()), None):
+        labels = ", ".join(f'{label}="{value}"' for label, value in similar.labels.items())
         hint = f"one with that name has the labels {{{labels[:200]}}}"
     elif names:
         hint = f"the evidence has {summarize_names(suggest_names(selector.name, names) or names)}"

@@ -32,7 +32,7 @@ class SampledSeries:
     ----------
     is_per_second
         Whether its unit or its name has a period. The `values` are then per second.
-    rival_files
+    conflicting_files
         The files that give different values for it, so that they hold different series under one name.
     """
 
@@ -42,7 +42,7 @@ class SampledSeries:
     values: np.ndarray
     places: Sequence[str]
     is_per_second: bool = False
-    rival_files: tuple[str, ...] = ()
+    conflicting_files: tuple[str, ...] = ()
 
     def cite(self, time: float) -> str:
         """Return the place of the first sample after a time, or else of the last one."""
@@ -97,9 +97,11 @@ def _join_samples(name: str, labels: Mapping[str, str], samples: Sequence[_Sampl
     ]
     # The last sample of an export can be incomplete, so a single difference proves nothing.
     places = [sample.place for sample in differing[0]] if len(differing) > 1 else []
-    rival_files = tuple(dict.fromkeys(place.rpartition(":")[0] for place in places))
+    conflicting_files = tuple(dict.fromkeys(place.rpartition(":")[0] for place in places))
     times, values, all_places, units = zip(*sorted(by_time.values()), strict=True)
-    return SampledSeries(name, labels, np.array(times), np.array(values), all_places, any(units), rival_files)
+    return SampledSeries(
+        name, labels, np.array(times), np.array(values), all_places, any(units), conflicting_files
+    )
 
 
 def _iter_samples(row: EvidenceRow, name: str) -> Iterator[_Sample]:

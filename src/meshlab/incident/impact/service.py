@@ -228,12 +228,6 @@ class Impact:
         return self.requests.count_successes(stale) if stale else 0.0
 
     @property
-    def failed_share(self) -> float | None:
-        """The measured share of its requests that failed or were lost during its `failures`."""
-        periods = [(span.start, span.end) for span in self.failures if not span.is_stale]
-        return self.requests.compute_share(periods) if self.requests else None
-
-    @property
     def failed_fraction(self) -> float | None:
         """The measured share of its requests that failed, over the whole period."""
         return self.requests.compute_share([(-math.inf, math.inf)]) if self.requests else None

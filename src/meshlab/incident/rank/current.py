@@ -177,11 +177,11 @@ def rank_current(episode: Episode, diagnosis: ObjectDiagnosis, evidence: Evidenc
             continue
         from_logs = [one for one in from_logs if deeper.lead not in one.signals]
         explained = replace(deeper, root=cause, is_dependency=bool(stall) and not scope.owns(deeper.lead))
-        doubt = cause.explanation.doubt
+        caveat = cause.explanation.caveat
         if cause.lead.check.kind == ERRORS:
-            doubt = doubt or "the pod is Ready, and may only pass on the error of a server"
-        if scope.owns(deeper.lead) and doubt and deeper.confidence == "high":
-            reasons = (*deeper.confidence_evidence, doubt)
+            caveat = caveat or "the pod is Ready, and may only pass on the error of a server"
+        if scope.owns(deeper.lead) and caveat and deeper.confidence == "high":
+            reasons = (*deeper.confidence_evidence, caveat)
             explained = replace(explained, confidence="medium", confidence_evidence=reasons)
         candidates.append([explained] if scope.owns(deeper.lead) else [explained, own])
     ranked = _move_unexplained_last(candidates)
@@ -238,8 +238,8 @@ def _build_hypothesis(cause: RootCause, signal: Signal, repeats: Sequence[Hypoth
     reasons = ["no other failure is seen to explain it", f"the line is from {explanation.source}"]
     if cause.consequences:
         reasons.append(f"it explains {format_count(len(cause.consequences), 'other failing object')}")
-    if explanation.doubt:
-        reasons.append(explanation.doubt)
+    if explanation.caveat:
+        reasons.append(explanation.caveat)
     elif explanation.role != "cause":
         reasons.append("no rule identifies the underlying reason in these lines")
     return Hypothesis(
@@ -307,12 +307,12 @@ def _missed_onset(signal: Signal, cause: RootCause) -> bool:
 
 
 def _demote(hypothesis: Hypothesis) -> Hypothesis:
-    """Return a fault that does not explain any root cause, with that as its doubt."""
+    """Return a fault that does not explain any root cause, with that as its caveat."""
     lead = hypothesis.lead
     if lead.refuted and lead.check:
-        doubt = f"{lead.check.label} passed its check afterwards"
+        caveat = f"{lead.check.label} passed its check afterwards"
     else:
-        doubt = "the failing objects have another explanation"
+        caveat = "the failing objects have another explanation"
     return replace(
-        hypothesis, confidence="low", confidence_evidence=(hypothesis.confidence_evidence[0], doubt)
+        hypothesis, confidence="low", confidence_evidence=(hypothesis.confidence_evidence[0], caveat)
     )

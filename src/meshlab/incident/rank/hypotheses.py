@@ -32,7 +32,7 @@ EXPLAINS_FAULT, EXPLAINS_SYMPTOM = 8.0, 3.0
 """Likelihood ratios for each fault and symptom explained. Symptoms are correlated, so each is weak evidence."""
 CONFIRMED = 3.0
 """Likelihood ratio of a fault that the status at capture shows."""
-DOUBTFUL = 0.15
+UNLIKELY = 0.15
 """Factor for a fault that is background, or that recovered while its episode continued."""
 SHIFT = 0.45
 """Factor for a series that reached a known limit. It ranks below a logged fault, and above a logged symptom."""
@@ -129,7 +129,7 @@ def _list_candidates(
             positions_by_fault[signal.fault.id, signal.component if signal.shift else ""].append(position)
     candidates = []
     for positions in positions_by_fault.values():
-        priority = {n: (_is_doubtful(signals[n], episode), not signals[n].confirmed) for n in positions}
+        priority = {n: (_is_unlikely(signals[n], episode), not signals[n].confirmed) for n in positions}
         leads = sorted(positions, key=priority.__getitem__)[:MAX_LEADS]
         effect_counts = {n: len(consequences.reached(n)) for n in leads}
         positions.sort(key=lambda n: (priority[n], -effect_counts.get(n, 0)))
@@ -146,7 +146,7 @@ def _list_candidates(
     return candidates
 
 
-def _is_doubtful(signal: Signal, episode: Episode) -> bool:
+def _is_unlikely(signal: Signal, episode: Episode) -> bool:
     has_ended = signal.resolved or signal.refuted
     return bool(signal.background or (has_ended and episode.status.resolved is False))
 
@@ -165,19 +165,19 @@ def _score(lead: Signal, explained: Sequence[Signal], episode: Episode) -> float
     assert lead.fault is not None and lead.finding is not None
     if lead.shift:
         prior = min(lead.fault.prior, INTERMEDIATE_PRIOR)
-        return SHIFT * prior * (DOUBTFUL if _is_doubtful(lead, episode) else 1)
+        return SHIFT * prior * (UNLIKELY if _is_unlikely(lead, episode) else 1)
     effects = _select_distinct(explained)
     symptoms = sum(effect.role == "symptom" for effect in effects)
     support = math.pow(EXPLAINS_FAULT, len(effects) - symptoms) * math.pow(EXPLAINS_SYMPTOM, symptoms**0.5)
-    is_doubtful = _is_doubtful(lead, episode)
+    is_unlikely = _is_unlikely(lead, episode)
     if lead.role == "symptom":
         # The cause of a symptom also explains its effects, so a symptom gains little from them.
-        return lead.fault.prior * (2 - 1 / support) * (DOUBTFUL if is_doubtful else 1)
-    if is_doubtful:
+        return lead.fault.prior * (2 - 1 / support) * (UNLIKELY if is_unlikely else 1)
+    if is_unlikely:
         support = min(support, EXPLAINS_FAULT)
     score = lead.fault.prior * _SEVERITY[lead.fault.severity] * support
     score *= CONFIRMED if lead.confirmed else 1
-    return score * (DOUBTFUL if is_doubtful else 1)
+    return score * (UNLIKELY if is_unlikely else 1)
 
 
 def _list_unexplained(episode: Episode) -> list[Signal]:
@@ -207,7 +207,7 @@ def suspicion(signal: Signal, episode: Episode) -> float:
 
 
 def _add_confidence(hypothesis: Hypothesis, ranked: Sequence[Hypothesis]) -> Hypothesis:
-    """Add the confidence. High needs a line that names a cause, independent support and no close rival."""
+    """Add the confidence. High needs a line that names a cause, independent support and no close alternative."""
     lead = hypothesis.lead
     if lead.shift:
         is_clear = all(
@@ -219,19 +219,19 @@ def _add_confidence(hypothesis: Hypothesis, ranked: Sequence[Hypothesis]) -> Hyp
             confidence_evidence=("it rests on a comparison with its own past",),
         )
     support = list(_list_support(hypothesis))
-    doubts = list(_list_doubts(hypothesis, ranked[0]))
-    has_rival = any(
+    caveats = list(_list_caveats(hypothesis, ranked[0]))
+    has_alternative = any(
         other is not hypothesis and other.probability >= hypothesis.probability / 2 for other in ranked
     )
     line_count = sum(signal.count for signal in hypothesis.signals)
     names_cause = lead.role == "cause" or (lead.confirmed and (len(support) > 1 or line_count > 1))
-    if doubts or not (names_cause or support or line_count >= 3):
+    if caveats or not (names_cause or support or line_count >= 3):
         confidence = "low"
     else:
-        confidence = "high" if names_cause and support and not has_rival else "medium"
+        confidence = "high" if names_cause and support and not has_alternative else "medium"
     reasons = ["one line shows it" if line_count == 1 else f"at least {line_count} lines show it"]
     reasons += support or ["no independent evidence"]
-    reasons += doubts or (["another cause fits about as well"] if has_rival else [])
+    reasons += caveats or (["another cause fits about as well"] if has_alternative else [])
     return replace(hypothesis, confidence=confidence, confidence_evidence=tuple(reasons))
 
 
@@ -254,7 +254,7 @@ def _list_support(hypothesis: Hypothesis) -> Iterator[str]:
         yield f"it explains {format_count(count, 'symptom')} in other logs"
 
 
-def _list_doubts(hypothesis: Hypothesis, best: Hypothesis) -> Iterator[str]:
+def _list_caveats(hypothesis: Hypothesis, best: Hypothesis) -> Iterator[str]:
     lead = hypothesis.lead
     if lead.role == "symptom":
         yield "it is a symptom with several possible causes"

@@ -125,9 +125,9 @@ class Comparison:
     def list_unverified(self) -> list[str]:
         """Return a sentence on the predicted outages that the evidence cannot check, if there are any."""
         unverified = [
-            f"{name} unavailable for {format_range(round(outlook.p05), round(outlook.p95))}"
-            for name, outlook in self.prediction.services.items()
-            if outlook.p95 >= 1 and all(symptom.component != name for symptom in self.symptoms)
+            f"{name} unavailable for {format_range(round(predicted.p05), round(predicted.p95))}"
+            for name, predicted in self.prediction.services.items()
+            if predicted.p95 >= 1 and all(symptom.component != name for symptom in self.symptoms)
         ]
         unverified += [
             f"failed requests to {name} ({self.requests[name].course.describe_failed()})"

@@ -17,6 +17,8 @@ from functools import reduce
 from statistics import median
 from typing import NamedTuple
 
+import numpy
+
 from meshlab.capacity.cost import monthly_cost
 from meshlab.capacity.explore.dimensions import DIMENSIONS
 from meshlab.incident.rank.scenario import SharedCauses
@@ -25,13 +27,14 @@ from meshlab.incident.report.compared_requests import MAX_FAILOVER_S
 from meshlab.incident.report.designs import (
     Drawbacks,
     adapt_faults,
+    find_blocker,
     find_drawbacks,
-    find_obstacle,
     needs_independence,
 )
 from meshlab.incident.report.runs import Conditions, Run, Unserved
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import InputError, Topology
+from meshlab.review.vault import find_auto_unseal_obstacle
 from meshlab.simulate.requests.course import RequestCourse
 from meshlab.simulate.scenario.kinds.requests import RequestFaultKind
 from meshlab.simulate.scenario.kinds.table import KINDS
@@ -151,8 +154,6 @@ def with_kms_unseal(topology: Topology) -> Topology:
 
 def can_use_kms(topology: Topology) -> bool:
     """Return False if `plan` would refuse the AWS KMS seal, because Vault runs outside EC2."""
-    from meshlab.review.vault import find_auto_unseal_obstacle
-
     vaults = (workload for workload in topology.workloads if workload.role == "vault")
     return not any(find_auto_unseal_obstacle(topology, vault) for vault in vaults)
 
@@ -244,7 +245,7 @@ def evaluate(
     affected = [name for name in today.prediction.services if _is_affected(today, name)]
     if not (affected and actual.faults):
         return ()
-    has_downtime = any(outlook.p95 >= MIN_EFFECT_S for outlook in today.prediction.services.values())
+    has_downtime = any(downtime.p95 >= MIN_EFFECT_S for downtime in today.prediction.services.values())
     candidates = [*_vary_design(topology, CHANGES if has_downtime else ())]
     candidates += list_chain_candidates(
         topology, [name for name in affected if name in today.courses], actual, without_server_errors
@@ -252,13 +253,13 @@ def evaluate(
     results = []
     for candidate in candidates:
         adapted = adapt_faults(topology, actual, candidate.design, shared)
-        if not find_obstacle(topology, adapted, candidate.design):
+        if not find_blocker(topology, adapted, candidate.design):
             changed = conditions.run(candidate.design, adapted, replicates)
             effects = list(
                 _compare(candidate.name, candidate.services or affected, today, changed, conditions)
             )
-            is_doubtful = has_cause and needs_independence(topology, actual, candidate.design, shared)
-            results += _add_price(effects, topology, candidate, is_doubtful)
+            may_share_cause = has_cause and needs_independence(topology, actual, candidate.design, shared)
+            results += _add_price(effects, topology, candidate, may_share_cause)
     preventable = ("fill", "block-audit") if was_full else ("fill",)
     others = tuple(fault for fault in actual.faults if fault.kind not in preventable)
     if others != actual.faults:
@@ -284,12 +285,12 @@ def evaluate_design(
     affected = [name for name in common if any(_is_affected(run, name, 0.0) for run in (today, changed))]
     # If no service is affected, one row still shows the design and its price.
     effects = list(_compare(name, affected or common[:1], today, changed, conditions, min_effect_s=0.0))
-    is_doubtful = has_cause and needs_independence(topology, actual, design, shared)
-    return _add_price(effects, topology, Candidate(name, lambda _: design, design), is_doubtful)
+    may_share_cause = has_cause and needs_independence(topology, actual, design, shared)
+    return _add_price(effects, topology, Candidate(name, lambda _: design, design), may_share_cause)
 
 
 def _add_price(
-    effects: Sequence[Counterfactual], topology: Topology, candidate: Candidate, is_doubtful: bool
+    effects: Sequence[Counterfactual], topology: Topology, candidate: Candidate, may_share_cause: bool
 ) -> list[Counterfactual]:
     """Return the effects with the design's monthly cost and drawbacks. A cost of 0 means that it is not priced."""
     if not effects:
@@ -302,7 +303,7 @@ def _add_price(
         (after, round(after - before, 6) + 0.0) if after and candidate.is_priced else (None, None)
     )
     errors, warnings = find_drawbacks(topology, design)
-    objections = (SHARED_CAUSE_OBJECTION,) if is_doubtful else ()
+    objections = (SHARED_CAUSE_OBJECTION,) if may_share_cause else ()
     drawbacks = Drawbacks((*objections, *errors), (*candidate.caveats, *warnings))
     return [
         replace(effect, usd_per_month=usd, extra_usd_per_month=extra_usd, apply=apply, drawbacks=drawbacks)
@@ -372,7 +373,5 @@ def _compare_requests(
 
 
 def _subtract(was: Sequence[float], would: Sequence[float]) -> Quantiles:
-    import numpy
-
     low, mid, high = numpy.quantile(numpy.subtract(was, would), [0.05, 0.5, 0.95]).tolist()
     return low, mid, high

@@ -110,7 +110,7 @@ def _spread(
             yield from (peer.copy_fault(last) for peer in added)
 
 
-def find_obstacle(topology: Topology, adapted: Scenario, design: Topology) -> str:
+def find_blocker(topology: Topology, adapted: Scenario, design: Topology) -> str:
     """Return why the result of `adapt_faults` cannot be simulated on its design; empty if it can."""
     machines = {machine.name for machine in topology.machines}
     is_split = any(machines <= {name for side in fault.groups for name in side} for fault in adapted.faults)

@@ -7,20 +7,20 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.base.reporting.blocks import Section, Statement
+from meshlab.incident.parse.shifts import Shift
+from meshlab.incident.report.actions import Action
 from meshlab.incident.report.from_logs.content import Quote
 from meshlab.incident.summary.causes import Ranking, RejectedCause
 from meshlab.incident.summary.evidence import Replica
 from meshlab.incident.summary.written import Written
+from meshlab.model import State
 
 if TYPE_CHECKING:
     from meshlab.incident.impact.assessment import IncidentImpact
-    from meshlab.incident.parse.shifts import Shift
     from meshlab.incident.record import Incident
-    from meshlab.incident.report.actions import Action
     from meshlab.incident.report.comparison import Comparison
     from meshlab.incident.report.from_logs.lanes import Lane
     from meshlab.incident.report.team_clock import TeamClock
-    from meshlab.model import State
 
 
 STATED = "Stated"

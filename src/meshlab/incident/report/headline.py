@@ -55,8 +55,8 @@ def _describe_group(effects: Mapping[str, Sequence[_Effect]]) -> str:
 
 
 def _iter_effects(impact: Impact) -> Iterator[_Effect]:
-    """Yield each kind of harm. Partial failures beside a longer outage are left to the page."""
-    spans_by_kind = group_by(impact.failures, _name_harm)
+    """Yield each kind of failure. Partial failures beside a longer outage are left to the page."""
+    spans_by_kind = group_by(impact.failures, _name_failure)
     lengths_s = {kind: math.fsum(span.length_s for span in spans) for kind, spans in spans_by_kind.items()}
     longest = max(lengths_s, key=lengths_s.__getitem__, default="")
     for kind, spans in spans_by_kind.items():
@@ -68,7 +68,7 @@ def _iter_effects(impact: Impact) -> Iterator[_Effect]:
         is_logged = any(span.source is Source.LOGS for span in spans)
         is_bound = is_logged or impact.is_cut_off(spans)
         length_s = min(lengths_s[kind], impact.outage_s) if is_logged else lengths_s[kind]
-        count = sum(kind in map(_name_harm, outage) for outage in impact.outages)
+        count = sum(kind in map(_name_failure, outage) for outage in impact.outages)
         yield _Effect(kind.format(amount), length_s, is_bound, count)
     if impact.has_untimed_failures and not impact.failures:
         yield _Effect("failed some of its requests", 0.0, is_bound=True)
@@ -76,7 +76,7 @@ def _iter_effects(impact: Impact) -> Iterator[_Effect]:
         yield _Effect("failed some of its clients", impact.client_failures_s, is_bound=True)
 
 
-def _name_harm(span: Span) -> str:
+def _name_failure(span: Span) -> str:
     if span.is_stale:
         return "gave stale answers"
     if span.is_lost:

@@ -10,18 +10,18 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
+from meshlab.model import Topology
+from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.paths.state import SettledState
 from meshlab.simulate.requests.course import RequestCourse
 from meshlab.simulate.requests.model import ChainRequests, Demand, list_modelled_services
+from meshlab.simulate.run.prediction import Prediction
 from meshlab.simulate.run.run import simulate
 from meshlab.simulate.scenario.scenario import FOREVER, Fault, Scenario
 
 if TYPE_CHECKING:
     from meshlab.incident.impact.requests import MeasuredRequests
     from meshlab.incident.impact.service import Impact
-    from meshlab.model import Topology
-    from meshlab.simulate.parameters import Parameters
-    from meshlab.simulate.run.prediction import Prediction
 
 MAX_STEPS = 16
 """The measured traffic is replayed in at most this many constant steps, because each takes time to simulate."""

@@ -83,7 +83,7 @@ def _list_entries(facts: ReportFacts) -> list[Milestone]:
     if facts.onset is not None and facts.incident.timeline.epoch is not None:
         entries += _list_changes(facts.incident, facts.onset)
         if all(entry.label != DETECTION for entry in entries):
-            entries += _find_first_reaction(facts.incident, facts.onset)
+            entries += _find_first_response(facts.incident, facts.onset)
     # A line that the operator chose is not listed again as a finding.
     cited = {entry.evidence[0] for entry in entries if entry.label == "Evidence"}
     entries = [entry for entry in entries if entry.label != "Finding" or cited.isdisjoint(entry.evidence[:1])]
@@ -223,7 +223,7 @@ def _list_changes(incident: Incident, onset: float) -> list[Milestone]:
     return [*earlier[:MAX_EARLIER_CHANGES], *later]
 
 
-def _find_first_reaction(incident: Incident, onset: float) -> list[Milestone]:
+def _find_first_response(incident: Incident, onset: float) -> list[Milestone]:
     """Return the first alert after the first symptom, or else the first command that an operator ran."""
     later = [
         row for row in incident.rows if row.dated and onset <= row.t_hi and row.time <= onset + 24 * CONTEXT_S

@@ -33,7 +33,7 @@ def select_shifts(
     shifted = [finding for finding in shifted if not _is_side_effect(finding, faults)]
     for concurrent in group_overlapping(shifted, _get_onset_period):
         lead, *others = sorted(concurrent, key=measure_finding, reverse=True)
-        yield from [lead, *(other for other in others if _is_rival(other, lead))][:MAX_CONCURRENT]
+        yield from [lead, *(other for other in others if _is_independent(other, lead))][:MAX_CONCURRENT]
 
 
 def _get_end(finding: IncidentFinding) -> float:
@@ -62,7 +62,7 @@ def _is_side_effect(finding: IncidentFinding, faults: Sequence[IncidentFinding])
     )
 
 
-def _is_rival(finding: IncidentFinding, lead: IncidentFinding) -> bool:
+def _is_independent(finding: IncidentFinding, lead: IncidentFinding) -> bool:
     """Return whether a weaker finding is more than a side effect of the strongest, or its aftermath."""
     shift, strongest = finding.shifts[0], lead.shifts[0]
     if shift["quantity"] in _INDIRECT_QUANTITIES and shift["quantity"] != strongest["quantity"]:

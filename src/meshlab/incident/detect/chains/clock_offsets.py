@@ -35,17 +35,17 @@ def list_offset_warnings(
     """
     clock_by_file = {clock["clock"]: clock for clock in clocks}
 
-    def rank_doubt(progress: _Progress) -> tuple[bool, bool, bool]:
+    def rank_uncertainty(progress: _Progress) -> tuple[bool, bool, bool]:
         method = clock_by_file.get(progress.file, {}).get("how")
         is_table = progress.file in tables
         return method in ("assumed", "given"), is_table and method == "assumed", method == "given" or is_table
 
     warnings: dict[str, str] = {}
     for pair in combinations(_iter_progress(replicas), 2):
-        trusted, doubted = sorted(pair, key=rank_doubt)
-        if doubted.file not in warnings and (offset_s := _measure_offset(doubted, trusted)):
-            correction_s = clock_by_file.get(doubted.file, {}).get("offset_s", [0.0])[0] or 0.0
-            warnings[doubted.file] = _describe(doubted.file, trusted.file, offset_s, correction_s)
+        trusted, suspect = sorted(pair, key=rank_uncertainty)
+        if suspect.file not in warnings and (offset_s := _measure_offset(suspect, trusted)):
+            correction_s = clock_by_file.get(suspect.file, {}).get("offset_s", [0.0])[0] or 0.0
+            warnings[suspect.file] = _describe(suspect.file, trusted.file, offset_s, correction_s)
     return list(warnings.values())
 
 

@@ -12,8 +12,14 @@ from meshlab.incident.detect.bursts import NORMAL_RESTART_S
 from meshlab.incident.detect.chains.replicas import ReplicaHistory
 from meshlab.incident.detect.chains.sync_health import SYNCING
 from meshlab.incident.detect.formatting import format_time_of_day, summarize_names
-from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding, get_fault_definition
-from meshlab.incident.detect.row_fields import get_float, get_int
+from meshlab.incident.detect.interface import (
+    UNKNOWN_TIME,
+    Evidence,
+    IncidentFinding,
+    get_fault_definition,
+    get_float,
+    get_int,
+)
 from meshlab.model.chains.states import (
     MIN_LIMIT_S,
     STEADY_GROWTH,

@@ -20,11 +20,12 @@ from meshlab.incident.detect.interface import (
     Evidence,
     IncidentFinding,
     cite_rows,
+    collect_values,
+    get_int,
     get_time_bounds,
     get_time_span,
     measure_gap,
 )
-from meshlab.incident.detect.row_fields import collect_values, get_int
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.profiles import CHAINS
 from meshlab.model.states import State

@@ -28,7 +28,7 @@ from meshlab.model.profiles.deployment import MAINNET
 
 MAX_LAG_POINTS = 500
 MIN_LIMIT_BLOCKS = 3
-MIN_PACE_MINUTES = 3
+MIN_RATE_MINUTES = 3
 """So many minutes show a block rate. The one in which a chain halts or resumes can have any."""
 MAX_SILENCE_S = 3600.0
 """A log that ends longer than this before the others was probably saved at another time."""
@@ -138,7 +138,7 @@ def build_histories(
         if until - max(readings[-1].time, intervals[-1].end) > MIN_LIMIT_S:
             unknown = replace(intervals[-1], state=ReplicaState.UNKNOWN, evidence=(), height=None, reason="")
             intervals.append(replace(unknown, start=unknown.end, end=until))
-        # Silence adds no doubt to a stall that the replica's own lines show.
+        # Silence adds no uncertainty to a stall that the replica's own lines show.
         is_silent = is_silent and not intervals[-1].reason
         is_silent = is_silent and len(readings) > 1 and readings[-2].time - intervals[-1].start < MIN_LIMIT_S
         histories.append(ReplicaHistory(replica, readings, intervals, block_time.seconds, is_silent))
@@ -269,7 +269,7 @@ def _measure_shared_block_time(
                 block_times_s.append((end - start) / (height - earlier))
                 leads.append(max(second[position - 1][1] - height, height - second[position][1]))
         nominal_count = sum(NORMAL_PACE[0] <= nominal_s / one <= NORMAL_PACE[1] for one in block_times_s)
-        if nominal_count < MIN_PACE_MINUTES <= len(block_times_s) - nominal_count:
+        if nominal_count < MIN_RATE_MINUTES <= len(block_times_s) - nominal_count:
             block_s = median(block_times_s)
             if median(leads) * block_s <= limit_s and nominal_s / block_s < SYNC_PACE:
                 return block_s

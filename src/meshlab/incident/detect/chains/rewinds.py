@@ -11,10 +11,11 @@ from meshlab.incident.detect.interface import (
     Evidence,
     IncidentFinding,
     cite_rows,
+    get_float,
+    get_int,
     get_time_bounds,
     sort_in_log_order,
 )
-from meshlab.incident.detect.row_fields import get_float, get_int
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
 

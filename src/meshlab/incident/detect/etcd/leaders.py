@@ -25,8 +25,13 @@ from meshlab.incident.detect.formatting import (
     join_names,
     summarize_names,
 )
-from meshlab.incident.detect.interface import Evidence, IncidentFinding, get_time_bounds, measure_gap
-from meshlab.incident.detect.row_fields import collect_values
+from meshlab.incident.detect.interface import (
+    Evidence,
+    IncidentFinding,
+    collect_values,
+    get_time_bounds,
+    measure_gap,
+)
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
 

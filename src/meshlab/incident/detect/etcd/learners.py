@@ -13,10 +13,10 @@ from meshlab.incident.detect.interface import (
     Evidence,
     IncidentFinding,
     cite_rows,
+    get_float,
     get_time_span,
     sort_in_log_order,
 )
-from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
 

@@ -16,11 +16,11 @@ from meshlab.incident.detect.interface import (
     Evidence,
     IncidentFinding,
     cite_rows,
+    collect_values,
     get_time_bounds,
     get_time_span,
     sort_in_log_order,
 )
-from meshlab.incident.detect.row_fields import collect_values
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
 

@@ -7,8 +7,7 @@ from meshlab.base.units import UnitError, parse_with_unit
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import RowBurst, build_finding, get_subject, group_bursts, split_bursts
 from meshlab.incident.detect.formatting import join_names
-from meshlab.incident.detect.interface import Evidence, IncidentFinding, deduplicate_rows
-from meshlab.incident.detect.row_fields import collect_values
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, collect_values, deduplicate_rows
 from meshlab.incident.store.rows import EvidenceRow, sort_rows
 
 FRAGMENTATION_RATIO = 3.0

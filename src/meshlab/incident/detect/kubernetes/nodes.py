@@ -9,11 +9,11 @@ from meshlab.incident.detect.interface import (
     Evidence,
     IncidentFinding,
     cite_rows,
+    collect_values,
     deduplicate_rows,
     get_time_span,
     measure_gap,
 )
-from meshlab.incident.detect.row_fields import collect_values
 from meshlab.incident.store.rows import EvidenceRow
 
 NODE_GRACE_PERIOD_S = 40.0

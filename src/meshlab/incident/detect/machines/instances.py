@@ -11,12 +11,12 @@ from meshlab.incident.detect.interface import (
     Evidence,
     IncidentFinding,
     cite_rows,
+    collect_values,
     deduplicate_rows,
     get_time_bounds,
     get_time_span,
     measure_gap,
 )
-from meshlab.incident.detect.row_fields import collect_values
 from meshlab.incident.store.rows import EvidenceRow, sort_rows
 from meshlab.model.states import State
 

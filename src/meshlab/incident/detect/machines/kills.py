@@ -22,11 +22,12 @@ from meshlab.incident.detect.interface import (
     IncidentFinding,
     cite_rows,
     deduplicate_rows,
+    get_float,
+    get_int,
     get_time_bounds,
     get_time_span,
     measure_gap,
 )
-from meshlab.incident.detect.row_fields import get_float, get_int
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.profiles import CHAINS
 from meshlab.model.states import State

@@ -10,10 +10,11 @@ from meshlab.incident.detect.interface import (
     Evidence,
     IncidentFinding,
     cite_rows,
+    collect_values,
     deduplicate_rows,
+    get_float,
     sort_in_log_order,
 )
-from meshlab.incident.detect.row_fields import collect_values, get_float
 from meshlab.incident.store.rows import EvidenceRow
 
 OOM_CONTROLLER = "runtime.OOMController"

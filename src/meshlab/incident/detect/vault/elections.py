@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from meshlab.base.units import humanize_duration
 from meshlab.incident.catalogue.interface import BURST_GAP_S
-from meshlab.incident.detect.bursts import group_overlapping
+from meshlab.incident.detect.bursts import build_finding, group_overlapping
 from meshlab.incident.detect.formatting import format_duration_range
 from meshlab.incident.detect.interface import (
     Evidence,
@@ -71,15 +71,7 @@ def detect_leader_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
             f"{describe_server(evidence, final_step_down.component)} stepped down "
             f"as Vault leader{reason}, and the logs show no successor"
         )
-        yield IncidentFinding(
-            "no-leader",
-            "vault",
-            text,
-            get_time_bounds(final_step_down),
-            None,
-            None,
-            cite_rows([final_step_down]),
-        )
+        yield build_finding("no-leader", "vault", text, [final_step_down], end=None, state=None)
 
 
 def _find_heartbeat_timeout(evidence: Evidence, activation: EvidenceRow, since: float) -> EvidenceRow | None:
@@ -119,24 +111,14 @@ def _report_leader_change(
         else f", replacing {describe_server(evidence, previous_leader)}"
     )
     if leader_loss is None:
-        return IncidentFinding(
-            "election", "vault", text, get_time_bounds(row), get_time_bounds(row), None, cite_rows([row])
-        )
+        return build_finding("election", "vault", text, [row], end=get_time_bounds(row), state=None)
     text += f"; Vault was unavailable for {format_duration_range(*measure_gap(leader_loss, row))}"
     text += " after the heartbeat timeout" if leader_loss.kind == "leader-lost" else ""
     state = State.NO_LEADER
     if leader_loss.kind == "no-quorum":
         text += f": {describe_server(evidence, previous_leader)} lost quorum and stepped down"
         state = State.NO_QUORUM
-    return IncidentFinding(
-        "election",
-        "vault",
-        text,
-        get_time_bounds(leader_loss),
-        get_time_bounds(row),
-        state,
-        cite_rows([leader_loss, row]),
-    )
+    return build_finding("election", "vault", text, [leader_loss, row], end=get_time_bounds(row), state=state)
 
 
 def detect_disruptive_rejoins(evidence: Evidence) -> Iterator[IncidentFinding]:

@@ -32,7 +32,7 @@ def detect_uninitialized_servers(evidence: Evidence) -> Iterator[IncidentFinding
         row for row in evidence.select("sealed") if row.actor == "vault" and row.keys.get("empty")
     )
     other_rows = [row for row in evidence.rows if row.actor == "vault" and not row.keys.get("empty")]
-    # A server that was unsealed before it became empty has lost its data, so its history does not excuse it.
+    # A server that was unsealed before it became empty has lost its data, so its history proves nothing.
     unseal_rows = [row for row in other_rows if row.kind == "unsealed" and row.dated]
     for name, burst in group_bursts(sort_rows([*rows, *unseal_rows]), get_subject, math.inf, ("unsealed",)):
         if burst[0].dated and not burst.recovery and name in map(get_subject, unseal_rows):

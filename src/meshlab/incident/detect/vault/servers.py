@@ -12,11 +12,11 @@ from meshlab.incident.detect.interface import (
     Evidence,
     IncidentFinding,
     cite_rows,
+    collect_values,
     deduplicate_rows,
     get_time_bounds,
     get_time_span,
 )
-from meshlab.incident.detect.row_fields import collect_values
 from meshlab.incident.detect.vault.pods import describe_server, get_peer, select_vault_rows
 from meshlab.incident.store.rows import EvidenceRow
 

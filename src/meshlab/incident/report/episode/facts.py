@@ -10,7 +10,7 @@ from meshlab.base.reporting.blocks import Statement
 from meshlab.base.units import humanize_duration
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.formatting import join_names, summarize_names
-from meshlab.incident.episodes.signs import describe_without_episode
+from meshlab.incident.episodes.selection import describe_without_episode
 from meshlab.incident.impact.assessment import assess_impact
 from meshlab.incident.impact.service import Impact, format_duration, format_requests
 from meshlab.incident.rank.scenario import has_spec
@@ -26,7 +26,7 @@ from meshlab.incident.report.episode.milestones import (
     list_milestones,
     list_stated_milestones,
 )
-from meshlab.incident.report.episode.probes import list_observer_caveats
+from meshlab.incident.report.episode.probes import find_indirect_outages, list_observer_caveats
 from meshlab.incident.report.episode.replay import (
     CauseSimulation,
     NotSimulated,
@@ -37,7 +37,6 @@ from meshlab.incident.report.episode.replay import (
     simulate_cause,
 )
 from meshlab.incident.report.facts import WRITTEN, Milestone, ReportFacts
-from meshlab.incident.report.formatting import find_indirect_outages
 from meshlab.incident.report.from_logs.changes import get_trigger, list_capture_warnings
 from meshlab.incident.report.from_logs.content import quote_unexplained, shifts
 from meshlab.incident.report.from_logs.lanes import build_lanes

@@ -1,6 +1,8 @@
 """What the probes of a recording add to a report: state changes, quorum margins and limits."""
 
+import math
 from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime
 
 from meshlab.base.reporting.blocks import Section, Statement
 from meshlab.base.units import humanize_duration
@@ -9,13 +11,15 @@ from meshlab.incident.collect.observe.timeline_builder import SPARE_VOTERS_SERIE
 from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.detect.observations import BLIP_S
 from meshlab.incident.report.blocks import build_table
-from meshlab.incident.report.formatting import format_recording_time, format_uncertainty, to_sentence
+from meshlab.incident.report.formatting import to_sentence
 from meshlab.model import Interval, State, Timeline, Topology
 
 ALL_SILENT = (
     "No machine responded, which also happens when the observer is disconnected. Check from elsewhere."
 )
 BEHIND_OMNI = "The machines could not be probed while Omni failed, so a machine fault is not ruled out."
+MIN_UNCERTAINTY_S = 0.001
+"""A probe over a network cannot date an event more precisely."""
 
 
 def list_probe_sections(topology: Topology, recording: Timeline) -> tuple[Section, ...]:
@@ -43,14 +47,10 @@ def cite_first_samples(intervals: Iterable[Interval]) -> tuple[str, ...]:
     return tuple(line for interval in intervals for line in interval.evidence[:1])
 
 
-def cite_last_failures(observed: Timeline, names: Iterable[str]) -> tuple[str, ...]:
-    """Return the first sample of each component's last unhealthy interval."""
-    histories = (_list_failures(observed, name) for name in names)
-    return cite_first_samples(failures[-1] for failures in histories if failures)
-
-
-def _list_failures(observed: Timeline, name: str) -> list[Interval]:
-    return [interval for interval in observed.get_intervals(name) if interval.state is not State.UP]
+def _cite_last_failure(recording: Timeline, name: str) -> tuple[str, ...]:
+    """Return the first sample of a component's last unhealthy interval."""
+    failures = [interval for interval in recording.get_intervals(name) if interval.state is not State.UP]
+    return cite_first_samples(failures[-1:])
 
 
 def _tabulate_state_changes(recording: Timeline) -> Section:
@@ -108,4 +108,43 @@ def _cite_margin(recording: Timeline, margin: QuorumMargin) -> tuple[str, ...]:
     )
     samples = (pair for series in counts for pair in zip(series.evidence, series.values, strict=False))
     cited = tuple(location for location, spare in samples if location and spare == margin.spare)
-    return cited[:1] or cite_last_failures(recording, [margin.group])
+    return cited[:1] or _cite_last_failure(recording, margin.group)
+
+
+def format_recording_time(observed: Timeline, time: float) -> str:
+    """Format a time in seconds of a recording, preceded by UTC if the recording has an epoch."""
+    if observed.epoch is None:
+        return f"{time:+.1f} s"
+    at = datetime.fromtimestamp(observed.epoch + time, UTC)
+    return f"{at:%H:%M:%S}.{int(at.microsecond / 1e5)} ({time:+.1f} s)"
+
+
+def format_uncertainty(seconds: float) -> str:
+    """Format the uncertainty of a time, to two digits and at least a millisecond."""
+    seconds = max(seconds, MIN_UNCERTAINTY_S)
+    digits = 1 - math.floor(math.log10(seconds))
+    return f"±{humanize_duration(round(seconds, digits))}"
+
+
+def find_indirect_outages(observed: Timeline, topology: Topology) -> list[str]:
+    """Return the workloads that were only unreachable, while one of their machines responded.
+
+    They are probed through the Kubernetes API, which their own clients may not need.
+    """
+    services = []
+    for workload in topology.workloads:
+        outages = [
+            interval
+            for interval in observed.get_intervals(workload.group or workload.name)
+            if not interval.state.serving
+        ]
+        if outages and all(
+            interval.state is State.UNREACHABLE
+            and any(
+                observed.state_at(name, (interval.start + interval.end) / 2) is State.UP
+                for name in workload.machines
+            )
+            for interval in outages
+        ):
+            services.append(outages[0].component)
+    return services

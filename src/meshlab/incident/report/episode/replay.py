@@ -31,7 +31,7 @@ from meshlab.incident.rank.stated import (
 from meshlab.incident.record import Incident
 from meshlab.incident.report import counterfactuals
 from meshlab.incident.report.blocks import COUNTERFACTUALS, REPLAY
-from meshlab.incident.report.compared_requests import excuse_halts
+from meshlab.incident.report.compared_requests import remove_halted_spans
 from meshlab.incident.report.comparison import Comparison, ReplayCheck, compare
 from meshlab.incident.report.from_logs.summary import CONFIRMED, list_confirmed, period, seconds
 from meshlab.incident.report.probed_states import predict_probed_states
@@ -156,8 +156,8 @@ class CauseSimulation:
     @property
     def predicted_s(self) -> dict[str, dict[str, float]]:
         """The quantiles of each service's downtime."""
-        outlooks = self.prediction.services.items()
-        return {name: {"p05": item.p05, "p50": item.p50, "p95": item.p95} for name, item in outlooks}
+        downtimes = self.prediction.services.items()
+        return {name: {"p05": item.p05, "p50": item.p50, "p95": item.p95} for name, item in downtimes}
 
     def to_dict(self) -> dict[str, Any]:
         scenario = self.setup.scenario
@@ -330,7 +330,7 @@ def build_setup(incident: Incident, summary: Summary) -> FindingScenario:
     return build_finding_scenario(limit_to_episode(incident, summary), first, end + RECOVERY_S, captured)
 
 
-def judge_on_incident(topology: Topology, incident: Incident, summary: Summary) -> Topology:
+def resolve_on_incident_day(topology: Topology, incident: Incident, summary: Summary) -> Topology:
     """Return a design as it was on the day of the incident. Any evidence can show that a chain served."""
     observed = assess_impact(incident, summary).timeline
     return judge_as_observed(topology, observed if observed.intervals else incident.timeline)
@@ -351,12 +351,14 @@ def simulate_cause(incident: Incident, summary: Summary, seed: int = 0) -> Cause
     return simulate_setup(incident, summary, setup, seed)
 
 
-def _excuse_stated_halts(
+def _remove_stated_halts(
     impact: IncidentImpact, topology: Topology, setup: FindingScenario
 ) -> IncidentImpact:
     halted = collect_effects(setup.scenario.faults, topology).halted
     services = (
-        excuse_halts(one, [(setup.zero + at, setup.zero + end) for at, end, _ in halted.get(one.service, ())])
+        remove_halted_spans(
+            one, [(setup.zero + at, setup.zero + end) for at, end, _ in halted.get(one.service, ())]
+        )
         for one in impact.services
     )
     return replace(impact, services=tuple(services))
@@ -366,9 +368,9 @@ def simulate_setup(
     incident: Incident, summary: Summary, setup: FindingScenario, seed: int
 ) -> CauseSimulation:
     """Replay a scenario, and compare it with the evidence. Its counterfactuals are simulated when first needed."""
-    topology = judge_on_incident(incident.topology, incident, summary)
+    topology = resolve_on_incident_day(incident.topology, incident, summary)
     parameters = Parameters.embedded() if incident.about.get("profile") == "embedded" else None
-    impact = _excuse_stated_halts(assess_impact(incident, summary), topology, setup)
+    impact = _remove_stated_halts(assess_impact(incident, summary), topology, setup)
     conditions = Conditions(parameters, seed).with_evidence(impact.services, setup.zero)
     probed = predict_probed_states(topology, setup.scenario, parameters, seed) if incident.samples else []
     comparison = compare(

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from meshlab.base.units import humanize_duration
 from meshlab.incident.detect.formatting import format_count, shorten_text, summarize_names
-from meshlab.incident.episodes.signs import find_failure_sign
+from meshlab.incident.episodes.selection import find_failure_sign
 from meshlab.incident.parse.shifts import Shift
 from meshlab.incident.report.actions import list_advice_actions
 from meshlab.incident.report.from_logs.summary import MIN_PROBABILITY, STATUS, Times, cause_line, seconds

@@ -8,6 +8,7 @@ from textwrap import wrap
 from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.formatting import format_count, summarize_names
+from meshlab.incident.impact.client_failures import describe_failures, select_client_failures
 from meshlab.incident.report.actions import list_advice_actions
 from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.changes import (
@@ -15,7 +16,6 @@ from meshlab.incident.report.from_logs.changes import (
     describe_trigger,
     list_capture_warnings,
 )
-from meshlab.incident.report.from_logs.client_failures import describe_client_failures
 from meshlab.incident.report.from_logs.content import Entry, Quote, excerpt, limited
 from meshlab.incident.report.from_logs.replicas import list_outages
 from meshlab.incident.report.from_logs.services import describe_log, describe_replicas, describe_services
@@ -247,8 +247,8 @@ def _list_others(summary: Summary) -> Iterator[_Item]:
     shown = [Entry("", quotes=tuple(content.quotes(cause)[:3])) for cause in causes[:3]]
     shown.append(Entry("", quotes=tuple(content.quote_unexplained(summary.selected)[:MAX_UNEXPLAINED])))
     for position, cause in enumerate(causes[1:3]):
-        is_rival = cause.role != "symptom" and cause.resolved == causes[0].resolved
-        if cause.object or (is_rival and not _is_minor(summary)):
+        is_alternative = cause.role != "symptom" and cause.resolved == causes[0].resolved
+        if cause.object or (is_alternative and not _is_minor(summary)):
             entry = Entry(cause_line(cause), quotes=tuple(content.quotes(cause)))
             yield _Item("also", _shorten(entry), 2 + 3 * position)
     if remaining := sum(bool(cause.object) for cause in causes[3:]):
@@ -275,3 +275,12 @@ def _list_others(summary: Summary) -> Iterator[_Item]:
         yield _Item(
             "also", _shorten(Entry(f"no client is seen to use it, but {references[0].title}{rest}")), 3
         )
+
+
+def describe_client_failures(summary: Summary) -> list[Entry]:
+    """Return an entry for each service whose clients kept failing in the selected episode."""
+    by_service = group_by(select_client_failures(summary), lambda failure: failure.service)
+    return [
+        Entry(f"{service}: {describe_failures(failures)}", tuple(failures[0].proof))
+        for service, failures in by_service.items()
+    ]

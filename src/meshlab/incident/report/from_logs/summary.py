@@ -44,12 +44,12 @@ class Times:
     """Formats timestamps, omitting the date if all evidence is from one day."""
 
     def __init__(self, summary: Summary) -> None:
-        days = {(stamp or "")[:10] for stamp in (_find_start(summary), summary.end)}
+        days = {(timestamp or "")[:10] for timestamp in (_find_start(summary), summary.end)}
         self.day = days.pop() if len(days) == 1 else ""
 
-    def __call__(self, stamp: str | None) -> str:
+    def __call__(self, timestamp: str | None) -> str:
         """Return a timestamp to the second, or an empty string for None."""
-        text = (stamp or "")[:19].replace("T", " ")
+        text = (timestamp or "")[:19].replace("T", " ")
         return text[11:] if self.day and text.startswith(self.day) else text
 
     def since(self, finding: IncidentFinding) -> str:
