@@ -133,10 +133,9 @@ _REINGEST_HINT = "read the files again: meshlab incident ingest"
 
 @dataclass(frozen=True)
 class PipelineResult:
-    """An analysed incident with its ingested files, its findings and its summary."""
+    """An analysed incident with its findings and its summary."""
 
     incident: Incident
-    ingested: IngestResult
     findings: tuple[IncidentFinding, ...]
     summary: Summary
     snapshot: Snapshot = field(default_factory=Snapshot, compare=False, repr=False)
@@ -291,14 +290,9 @@ def analyse_files(
 
 
 def _locate(result: PipelineResult, folder: Path, *, select_edited: bool = True) -> PipelineResult:
-    """Return a committed analysis with the paths and the edits of its folder."""
-    sources = [replace(source, path=folder / SOURCES / source.name) for source in result.ingested.sources]
-    return replace(
-        result,
-        incident=replace(result.incident, folder=folder),
-        ingested=replace(result.ingested, folder=folder, sources=tuple(sources)),
-        summary=apply_saved_edits(result.summary, folder, select_edited=select_edited),
-    )
+    """Return a committed analysis with the path and the edits of its folder."""
+    summary = apply_saved_edits(result.summary, folder, select_edited=select_edited)
+    return replace(result, incident=replace(result.incident, folder=folder), summary=summary)
 
 
 def has_outdated_zones(folder: Path) -> bool:
@@ -499,7 +493,7 @@ def _analyse(
     summary = add_user_impact(incident, summary)
     text = json.dumps(to_json(summary), indent=2, ensure_ascii=False)
     (folder / SUMMARY_FILE).write_text(text, encoding="utf-8")
-    return PipelineResult(incident, ingested, all_findings, summary, snapshot)
+    return PipelineResult(incident, all_findings, summary, snapshot)
 
 
 def _limit_to_period(evidence: Evidence, capture: Capture, within: tuple[float, float]) -> Evidence:
@@ -513,7 +507,7 @@ def _limit_to_period(evidence: Evidence, capture: Capture, within: tuple[float, 
         return row.t_lo <= within[1] and (row.t_hi + row.took >= within[0] or is_kept)
 
     matches = tuple(match for match in evidence.signature_matches if is_selected(match.row))
-    return replace(evidence, rows=tuple(filter(is_selected, evidence.rows)), matches=matches)
+    return replace(evidence, rows=tuple(filter(is_selected, evidence.rows)), signature_matches=matches)
 
 
 def _resolve_member_ids(evidence: Evidence, samples: WatchSamples | None) -> tuple[EvidenceRow, ...]:

@@ -47,7 +47,6 @@ from meshlab.incident.record import get_applied_zones
 from meshlab.incident.report.from_logs.user_impact import apply_stated_impact
 from meshlab.incident.report.timeline import IncidentTimeline, build_timeline
 from meshlab.incident.store.chats import select_notes
-from meshlab.incident.summary.causes import Ranking
 from meshlab.incident.summary.records import Summary
 from meshlab.incident.summary.written import ChosenEvent, TimelineEvent
 from meshlab.model import InputError
@@ -494,11 +493,6 @@ class AnalysedIncident(Result):
                     self._stored_incident, summary, self._seed
                 )
         return self._simulations[summary.episode]
-
-    @property
-    def _ranking(self) -> Ranking:
-        """The ranked causes as JSON. ``"quiet"`` means that no fault was seen; a cause's ``"for"`` is its evidence."""
-        return self._summary.ranking
 
     @property
     def _anything_parsed(self) -> bool:

@@ -2,7 +2,7 @@
 
 The evidence is either saved logs or a "recording", which also has the results of health probes made during the
 failure. A "finding" is one detected symptom or change, and an "episode" is a period of related findings.
-`AnalysedIncident` holds `_summary` (the diagnosis), `_ranking` (its causes) and `_simulation` (the replay).
+`AnalysedIncident` holds `_summary` (the diagnosis) and `_simulation` (the replay).
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class Incident(AnalysedIncident):
         """The conclusion in one line, or the title from `with_details`."""
         if self._edits and (title := self.details["title"]):
             return title
-        if confirmed := list_confirmed(self._ranking):
+        if confirmed := list_confirmed(self._summary.ranking):
             statement = self._summary.selected.statement
             label = "Stated faults" if statement and not statement.has_cause else "Confirmed cause"
             conclusion = f"{label}: {' and '.join(cause.name for cause in confirmed)}"
@@ -370,9 +370,11 @@ class Incident(AnalysedIncident):
 
         title = "Recommended actions"
         actions = list_actions(self._stored_incident, self._summary, self._simulation)
-        if actions and self._ranking.causes:
-            top_cause = self._ranking.causes[0]
-            condition = "For the confirmed cause" if list_confirmed(self._ranking) else "If this is confirmed"
+        if actions and self._summary.ranking.causes:
+            top_cause = self._summary.ranking.causes[0]
+            condition = (
+                "For the confirmed cause" if list_confirmed(self._summary.ranking) else "If this is confirmed"
+            )
             title = f"{'If this recurs' if top_cause.resolved else condition}: {top_cause.name}"
         return Table(title if actions else "No action to recommend", frames.tabulate_actions(actions))
 
@@ -535,7 +537,7 @@ class Incident(AnalysedIncident):
 
     def leading_causes(self) -> pd.DataFrame:
         """Return the displayed rows of `causes`: at most five."""
-        return self.causes().head(min(5, len(self._ranking.causes)))
+        return self.causes().head(min(5, len(self._summary.ranking.causes)))
 
     def _display_frame(self) -> pd.DataFrame:
         return self.leading_causes()[["cause", "role", "confidence", "evidence"]]

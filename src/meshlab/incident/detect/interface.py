@@ -5,7 +5,6 @@ a fault, symptom or event in the rows and reports it as a finding. Helpers for o
 too, and those that read fields defensively: in a corrupt log, a numeric field can hold anything.
 """
 
-import json
 import math
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
@@ -16,9 +15,8 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S, FaultDefinition
-from meshlab.incident.catalogue.patterns import encode_text
 from meshlab.incident.catalogue.schema import fault_from_dict, fault_to_dict
-from meshlab.incident.catalogue.table import BUILT_IN, FAULTS, Matcher
+from meshlab.incident.catalogue.table import FAULTS, Matcher
 from meshlab.incident.parse.names import NameResolver
 from meshlab.incident.parse.shifts import Shift
 from meshlab.incident.store.events import format_rfc3339
@@ -32,8 +30,6 @@ TimeBounds = tuple[float, float]
 UNKNOWN_TIME: TimeBounds = (-math.inf, math.inf)
 DUPLICATE_WINDOW_S = 1.0
 """Talos writes one event to several logs, with timestamps up to this far apart."""
-NON_MESSAGE_KINDS = ("command", "note", "sample", "step")
-"""Kinds of rows that signatures skip: a typed ``grep`` for an error is not that error."""
 
 
 @dataclass(frozen=True)
@@ -202,8 +198,8 @@ class Evidence:
     rows: tuple[EvidenceRow, ...]
     topology: Topology
     names: NameResolver = field(default_factory=NameResolver)
-    matches: tuple[SignatureMatch, ...] | None = None
-    """The result of `signatures.scan`. Without it, the built-in signatures are matched against `rows`."""
+    signature_matches: tuple[SignatureMatch, ...] = ()
+    """The result of `signatures.scan`."""
     _selections: dict[object, list[EvidenceRow]] = field(
         default_factory=dict, init=False, repr=False, compare=False
     )
@@ -211,7 +207,7 @@ class Evidence:
     @cached_property
     def machines(self) -> Mapping[str, tuple[str, ...]]:
         """Each machine's aliases. This includes machines known only as the source of a system log."""
-        rows = (*self.rows, *(match.row for match in self.matches or ()))
+        rows = (*self.rows, *(match.row for match in self.signature_matches))
         logs = (row for row in rows if row.actor in ("kernel", "talos", "etcd", "systemd", "kubelet"))
         names = {row.component for row in logs if row.component not in ("", row.actor, row.keys.get("name"))}
         return {**dict.fromkeys(filter(self.names.is_name, sorted(names)), ()), **self.names.machines}
@@ -229,19 +225,6 @@ class Evidence:
             if row.keys.get("namespace") and row.keys.get("name"):
                 by_name[str(row.keys["name"])].add(str(row.keys["namespace"]))
         return {name: candidates.pop() for name, candidates in by_name.items() if len(candidates) == 1}
-
-    @cached_property
-    def signature_matches(self) -> tuple[SignatureMatch, ...]:
-        """The rows that match a signature."""
-        if self.matches is not None:
-            return self.matches
-        rows = (row for row in self.rows if row.kind not in NON_MESSAGE_KINDS)
-        texts = ((row, encode_text(f"{row.text}\n{json.dumps(dict(row.keys), default=str)}")) for row in rows)
-        return tuple(
-            SignatureMatch(row, matcher, text, (row.line,))
-            for row, text in texts
-            for matcher in BUILT_IN.classify(text, row.actor, row.kind, row.severity, row.source)
-        )
 
     def exclude_matches(self, matches: Iterable[SignatureMatch]) -> Evidence:
         """Return the evidence without the rows of some matches."""

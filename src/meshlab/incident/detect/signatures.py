@@ -19,7 +19,6 @@ from meshlab.incident.detect.bursts import build_finding, group_by, split_bursts
 from meshlab.incident.detect.chains import nodes as chains
 from meshlab.incident.detect.formatting import format_occurrences, shorten_text, summarize_names
 from meshlab.incident.detect.interface import (
-    NON_MESSAGE_KINDS,
     UNKNOWN_TIME,
     UNNAMED_MACHINE,
     Evidence,
@@ -46,6 +45,8 @@ CONFIRMATION_WINDOW_S = 3_600.0
 """How far from a burst a line may be and still confirm it."""
 POD_MERGE_WINDOW_S = 120.0
 """Pods that start to fail in the same way within this time share a finding."""
+_NON_MESSAGE_KINDS = ("command", "note", "sample", "step")
+"""Kinds of rows that signatures skip: a typed ``grep`` for an error is not that error."""
 _PODS_COMPONENT = "pods"
 _NODE_PROGRAMS = ("kernel", "kubelet", "kubectl", "talos", "talosctl", "systemd")
 """Programs whose lines are about a node, even if they do not name it."""
@@ -67,7 +68,7 @@ def scan(folder: Path, catalogue: Catalogue = BUILT_IN) -> tuple[SignatureMatch,
     for candidate in search(folder, catalogue.prefilters, catalogue.events):
         entry = candidate.entry
         resolved = candidate.resolved
-        if entry.kind in NON_MESSAGE_KINDS:
+        if entry.kind in _NON_MESSAGE_KINDS:
             continue
         for matcher in catalogue.classify(
             candidate.searchable, candidate.program, entry.kind, entry.level, entry.file

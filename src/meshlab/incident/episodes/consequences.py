@@ -9,7 +9,6 @@ from itertools import product
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding, get_fault_definition
 from meshlab.incident.detect.kubernetes.pods import get_pod_workload
-from meshlab.model import Topology
 
 SLACK_S = 10.0
 """A cause may be logged this long after its effect."""
@@ -33,12 +32,6 @@ EVERYWHERE = frozenset(
 """Kinds of effects that can appear on any component. Other kinds must share a component with their cause."""
 _Index = dict[tuple[str, str, bool], list[int]]
 """Positions of findings in order of their start, by kind, component and whether the start is precise."""
-
-
-def parts_of(finding: IncidentFinding, topology: Topology) -> frozenset[str]:
-    """Return a finding's components: both ends of a pair, or a pod and its workload."""
-    ends = finding.component.split("--")
-    return frozenset({*ends, *(get_pod_workload(name, topology) for name in ends)} - {""})
 
 
 class Consequences:
@@ -99,11 +92,12 @@ class Consequences:
 
 
 def _resolve_components(finding: IncidentFinding, evidence: Evidence) -> frozenset[str]:
-    """Return a finding's components with their aliases and machines.
+    """Return both ends of a pair, or a pod and its workload, with their aliases and machines.
 
     An unidentified etcd member can be on any machine.
     """
-    names = set(parts_of(finding, evidence.topology))
+    ends = finding.component.split("--")
+    names = {*ends, *(get_pod_workload(name, evidence.topology) for name in ends)} - {""}
     for name in tuple(names):
         names.update(evidence.machines.get(name, ()))
         names.add(evidence.machine_by_alias.get(name, name))
