@@ -357,7 +357,7 @@ def fetch(url: str, checksum: str, staging: Path) -> None:
     try:
         staging.mkdir()
         unpack(download, staging)
-    except (Unavailable, Rejected):
+    except Unavailable, Rejected:
         raise
     except ImportError:
         raise Rejected("a zstd archive needs Python 3.14 in `versions.images.initial-data`") from None
