@@ -61,7 +61,7 @@ def run_concurrently(*actions: Callable[[], object]) -> None:
 
 def test_scenario_result_matches_latest_selection(cluster: Topology, monkeypatch: pytest.MonkeyPatch) -> None:
     """Two quick selections run their callbacks in different threads."""
-    files = [data_file(f"scenarios/{name}.yaml") for name in ("lose-two-masters", "lose-zone")]
+    files = {name: data_file(f"scenarios/{name}.yaml") for name in ("lose-two-masters", "lose-zone")}
     expected = ScenarioPanel(cluster, files, "lose-zone", replicates=5).table()
     panel = ScenarioPanel(cluster, files, "lose-zone", replicates=2)
     panel.widget()

@@ -586,7 +586,7 @@ def test_slider_dropdown_and_cursor_stay_in_step(cluster: Topology) -> None:
 
 
 def test_scenario_diagram_follows_the_selection(cluster: Topology) -> None:
-    files = [data_file("scenarios/lose-zone.yaml"), data_file("scenarios/lose-master.yaml")]
+    files = {name: data_file(f"scenarios/{name}.yaml") for name in ("lose-zone", "lose-master")}
     panel = ScenarioPanel(cluster, files, "lose-zone", replicates=2)
     panel.widget()
     assert "down" in panel.diagram.scene["states"]["us-east-1a"]
@@ -596,7 +596,7 @@ def test_scenario_diagram_follows_the_selection(cluster: Topology) -> None:
 
 
 def test_scenario_selection_is_reproducible(cluster: Topology) -> None:
-    files = [data_file("scenarios/lose-zone.yaml"), data_file("scenarios/lose-master.yaml")]
+    files = {name: data_file(f"scenarios/{name}.yaml") for name in ("lose-zone", "lose-master")}
     panel = ScenarioPanel(cluster, files, "lose-zone", replicates=2)
     panel.choose("lose-master")
     first = panel.table()

@@ -28,7 +28,8 @@ def make_state_cell(state: State | None) -> Cell:
     return Cell(f"{STATE_SYMBOLS[state]} {state.value}", style=style)
 
 
-def render_status(markup: str, *, is_error: bool = False) -> str:
+def render_status(markup: str, *, is_error: bool = False, is_warning: bool = False) -> str:
     """Wrap trusted HTML in a status line that screen readers announce."""
-    role, css_class = ("alert", "meshlab-status bad") if is_error else ("status", "meshlab-status")
-    return f'<div role="{role}" class="{css_class}">{markup}</div>'
+    if is_error or is_warning:
+        return f'<div role="alert" class="meshlab-status {"bad" if is_error else "warning"}">{markup}</div>'
+    return f'<div role="status" class="meshlab-status">{markup}</div>'

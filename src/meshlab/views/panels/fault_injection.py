@@ -244,11 +244,8 @@ class BreakPanel(Panel):
         if self._error:
             raise MeshlabError(self._error)
         if not self.recorded:
-            instruction = (
-                "wait for the recording"
-                if self.watching
-                else f"press `{self._get_button_label()}` in the panel"
-            )
+            press = f"press `{self._get_button_label()}` in the panel"
+            instruction = "wait for the recording" if self.watching else press
             raise NotYet(f"no incident recorded yet: {instruction}, then rerun from this cell")
         return self.folder
 
@@ -420,11 +417,9 @@ class BreakPanel(Panel):
         except MeshlabError as error:
             self._shown_faults = None
             return f"? The faults are unknown: {error}"
-        return (
-            f"▲ Still broken: {'; '.join(self._shown_faults)}."
-            if self._shown_faults
-            else "● No fault is active."
-        )
+        if not self._shown_faults:
+            return "● No fault is active."
+        return f"▲ Still broken: {'; '.join(self._shown_faults)}."
 
     @synchronized
     def _refresh(self) -> None:

@@ -40,6 +40,7 @@ from meshlab.views.shortlist import (
     most_affected,
 )
 from meshlab.views.state_badges import render_status
+from meshlab.views.topology.drawing import get_states_at
 
 REPLICATE_CHOICES = (5, 20, 50, 200)
 
@@ -73,7 +74,7 @@ class ScenarioPanel(Panel):
     Parameters
     ----------
     scenarios
-        Scenario files, or scenarios and files by label.
+        Scenarios and their files, by label.
     prepare
         Applied to each scenario before it is simulated, for example to start from the observed state.
     """
@@ -83,7 +84,7 @@ class ScenarioPanel(Panel):
     def __init__(
         self,
         topology: Topology,
-        scenarios: Sequence[Path] | Mapping[str, Scenario | Path],
+        scenarios: Mapping[str, Scenario | Path],
         chosen: str = "",
         *,
         replicates: int = 20,
@@ -93,11 +94,7 @@ class ScenarioPanel(Panel):
     ) -> None:
         super().__init__()
         self.topology = topology
-        self.scenarios: dict[str, Scenario | Path] = (
-            dict(scenarios)
-            if isinstance(scenarios, Mapping)
-            else {path.stem: path for path in sorted(scenarios)}
-        )
+        self.scenarios = scenarios
         self._parameters = parameters
         self._prepare = prepare
         self.seed = seed
@@ -144,15 +141,12 @@ class ScenarioPanel(Panel):
         self._worker.submit(self.request)
 
     def _simulate(self, request: ScenarioRequest) -> ScenarioPanelResult:
-        scenario_or_path = self.scenarios[request.scenario]
-        scenario = self._prepare(
-            scenario_or_path
-            if isinstance(scenario_or_path, Scenario)
-            else load_scenario(scenario_or_path, self.topology)
-        )
+        scenario = self.scenarios[request.scenario]
+        if isinstance(scenario, Path):
+            scenario = load_scenario(scenario, self.topology)
         prediction = simulate(
             self.topology,
-            scenario,
+            self._prepare(scenario),
             replicates=request.replicates,
             seed=self.seed,
             parameters=self._parameters,
@@ -200,13 +194,8 @@ class ScenarioPanel(Panel):
             service = self.prediction.services[name]
             spread = f"{humanize_duration(service.p05)} to {humanize_duration(service.p95)}"
             recovered = "no: downtime is a lower bound" if service.truncated else "yes"
-            row = [
-                name,
-                humanize_duration(service.p50),
-                spread,
-                humanize_duration(service.degraded_p50),
-                recovered,
-            ]
+            median, degraded = humanize_duration(service.p50), humanize_duration(service.degraded_p50)
+            row = [name, median, spread, degraded, recovered]
             if courses:
                 row.append(courses[name].describe_failed() if name in courses else "")
             rows.append(row)
@@ -224,11 +213,7 @@ class ScenarioPanel(Panel):
         """Return the static HTML shown in a saved notebook: the table beside the diagram at the first failure."""
         timeline = self.prediction.typical()
         time = _find_first_failure(timeline)
-        states = {
-            interval.component: interval.state
-            for interval in (*timeline.intervals, *self.answer.replicas)
-            if interval.start <= time < interval.end
-        }
+        states = get_states_at((*timeline.intervals, *self.answer.replicas), time)
         description = f"At {humanize_duration(time)}: {describe_states(states)}"
         image = render_diagram_image(self.topology, states, description)
         return render_side_by_side(self.table(only_affected=True), image)

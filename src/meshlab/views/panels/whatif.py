@@ -5,10 +5,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from html import escape
 from pathlib import Path
+from typing import Any
 
 import ipywidgets as widgets
 
 from meshlab.base.errors import MeshlabError
+from meshlab.base.messages.sanitize import format_count
 from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
 from meshlab.capacity.progress import Progress
 from meshlab.capacity.report import compute_answers
@@ -111,19 +113,11 @@ class WhatIfPanel(Panel):
         self._refresh()
 
     @synchronized
-    def set_sliders(
-        self,
-        *,
-        growth: float | None = None,
-        traffic: float | None = None,
-        distance: float | None = None,
-        workers: int | None = None,
-        months: int | None = None,
-    ) -> None:
-        """Set the planning horizon, or any field of `Change`, and update the results."""
-        given = {"growth": growth, "traffic": traffic, "distance": distance, "workers": workers}
-        settings = {name: value for name, value in given.items() if value is not None}
-        self.change = replace(self.change, **settings)  # type: ignore[arg-type]
+    def set_sliders(self, *, months: int | None = None, **fields: Any) -> None:
+        """Set the planning horizon, or any field of `Change` that is not None, and update the results."""
+        self.change = replace(
+            self.change, **{name: value for name, value in fields.items() if value is not None}
+        )
         self.months = months or self.months
         self._refresh()
 
@@ -320,5 +314,5 @@ def list_settings(change: Change) -> list[str]:
     if change.distance != 1:
         descriptions.append(f"inter-site latency x {change.distance:.3g}")
     if change.workers:
-        descriptions.append(f"{change.workers} more worker{'s' if change.workers > 1 else ''}")
+        descriptions.append(format_count(change.workers, "more worker"))
     return descriptions

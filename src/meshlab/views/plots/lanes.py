@@ -115,12 +115,11 @@ def _render_axis(axis: Axis, height: int) -> Iterator[str]:
             label = f"{moment:%m-%d} {label}" if len(days) > 1 else label
             label_width = CHAR_FRACTION * (len(label) + 2)
             if x < label_width / 2:
-                anchor = "start"
+                anchor, left = "start", x
             elif x > 1 - label_width / 2:
-                anchor = "end"
+                anchor, left = "end", x - label_width
             else:
-                anchor = "middle"
-            left = x - {"start": 0.0, "middle": label_width / 2, "end": label_width}[anchor]
+                anchor, left = "middle", x - label_width / 2
             if left < next_free_x:
                 continue
             next_free_x = left + label_width

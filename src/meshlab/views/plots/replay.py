@@ -13,6 +13,7 @@ from meshlab.incident.report.comparison import Comparison, name_pods
 from meshlab.model import State, Timeline, Topology
 from meshlab.views.plots.time_axis import label_clock_times
 from meshlab.views.plots.timeline import WIDTH_INCHES, plot_timeline, select_components
+from meshlab.views.topology.drawing import get_states_at
 from meshlab.views.topology.plot import plot_topology
 
 _AUTOMATIC = frozenset({"election", "restart", "eviction", "unseal", "leader-transfer", "membership"})
@@ -59,10 +60,6 @@ def plot_replay_states(
     return figure
 
 
-def _get_states(timeline: Timeline, time: float) -> dict[str, State]:
-    return {one.component: one.state for one in timeline.intervals if one.start <= time < one.end}
-
-
 def _get_diagram_states(topology: Topology, timeline: Timeline, time: float) -> dict[str, State]:
     """Return the states at a time. The diagram names a replica ``WORKLOAD@MACHINE``."""
     names = {pod: "@".join(place) for place, pod in name_pods(topology).items()}
@@ -70,7 +67,7 @@ def _get_diagram_states(topology: Topology, timeline: Timeline, time: float) -> 
     names |= {
         f"vault on {machine}": f"{vault.name}@{machine}" for vault in vaults for machine in vault.machines
     }
-    return {names.get(name, name): state for name, state in _get_states(timeline, time).items()}
+    return {names.get(name, name): state for name, state in get_states_at(timeline.intervals, time).items()}
 
 
 def _find_worst_time(*timelines: Timeline) -> float:
@@ -78,7 +75,7 @@ def _find_worst_time(*timelines: Timeline) -> float:
     changes = sorted({time for one in timelines for item in one.intervals for time in (item.start, item.end)})
 
     def weigh(period: tuple[float, float]) -> float:
-        states = [state for one in timelines for state in _get_states(one, period[0]).values()]
+        states = [state for one in timelines for state in get_states_at(one.intervals, period[0]).values()]
         count = sum((state is not State.UP) + (not state.serving) for state in states)
         return count * math.log1p(period[1] - period[0])
 
@@ -109,7 +106,7 @@ def plot_replay_diagrams(topology: Topology, comparison: Comparison, time: float
         plot_topology(
             topology, timeline_state=_get_diagram_states(topology, timeline, time), ax=axes, compact=True
         )
-        kms = _get_states(timeline, time).get("kms", State.UP)  # The diagram has no shape for it.
+        kms = get_states_at(timeline.intervals, time).get("kms", State.UP)  # The diagram has no shape for it.
         title = f"{label} at {clock}" + f"; KMS is {kms}" * (kms is not State.UP)
         figure.text(column / 2 + 0.01, (1 + share) / 2, title, va="center", size=12, weight="bold")
     return figure

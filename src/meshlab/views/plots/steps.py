@@ -69,12 +69,9 @@ def plot_steps(plan: Plan, ax: Axes | None = None) -> Figure:
             edge_style = (
                 _CRITICAL_EDGE_STYLE if (dependency, name) in pairwise(critical_steps) else _EDGE_STYLE
             )
+            start = positions[dependency]
             axes.plot(
-                [positions[dependency], positions[dependency], position],
-                [positions[dependency], position, position],
-                ".-",
-                markevery=[1],
-                **edge_style,
+                [start, start, position], [start, position, position], ".-", markevery=[1], **edge_style
             )
     axes.set(xlim=(-1, width / STEP_INCHES - 3), ylim=(len(positions), -1))
     axes.set_axis_off()

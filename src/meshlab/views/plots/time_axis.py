@@ -1,5 +1,6 @@
 """The labels of a time axis, and the automatic zoom of timeline plots."""
 
+import math
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta, tzinfo
 
@@ -21,6 +22,8 @@ MAX_ZOOM_FRACTION = 0.6
 """Do not zoom if the result would cover more than this fraction of the timeline."""
 INSTANT_FRACTION, INSTANT_MARGIN = 0.002, 0.05
 """Changes within `INSTANT_FRACTION` of the timeline count as one instant and are padded by `INSTANT_MARGIN` of it."""
+_UNITS = ((120, "seconds"), (7200, "min:s"), (2 * 86_400, "h:min"), (math.inf, "days"))
+"""The unit of the labels, for an axis that is shorter than so many seconds."""
 
 
 def find_active_span(timelines: Sequence[Timeline], components: Sequence[str]) -> tuple[float, float]:
@@ -48,16 +51,9 @@ def format_time_axis(
 ) -> None:
     """Place ticks at round times in a suitable unit. If zoomed in, pass the full length as `total_s` for the label."""
     span_s = max(end - start, 1e-9)
+    unit = next(unit for limit_s, unit in _UNITS if span_s < limit_s)
     axes.xaxis.set_major_locator(MultipleLocator(choose_tick_interval(span_s / max_intervals)))
-    axes.xaxis.set_major_formatter(FuncFormatter(lambda t, _: _format_tick(t, span_s)))
-    if span_s < 120:
-        unit = "seconds"
-    elif span_s < 7200:
-        unit = "min:s"
-    elif span_s < 2 * 86400:
-        unit = "h:min"
-    else:
-        unit = "days"
+    axes.xaxis.set_major_formatter(FuncFormatter(lambda time, _: _format_tick(time, unit)))
     zoom_note = (
         f" - zoomed in: {humanize_duration(round(end - start))} of {humanize_duration(total_s)},"
         " no changes outside this range"
@@ -93,13 +89,13 @@ def label_clock_times(axes: Axes, epoch: float, zone: tzinfo = UTC) -> None:
     axes.set_xlabel(f"time ({zone}), from {first:%Y-%m-%d}")
 
 
-def _format_tick(time: float, span_s: float) -> str:
+def _format_tick(time: float, unit: str) -> str:
     sign = "-" if time < -1e-9 else ""
     seconds = abs(time)
-    if span_s < 120:
+    if unit == "seconds":
         return f"{sign}{seconds:g}"
-    if span_s < 7200:
+    if unit == "min:s":
         return f"{sign}{round(seconds) // 60}:{round(seconds) % 60:02d}"
-    if span_s < 2 * 86400:
+    if unit == "h:min":
         return f"{sign}{round(seconds) // 3600}:{round(seconds) % 3600 // 60:02d}"
     return f"{sign}{seconds / 86400:g}"

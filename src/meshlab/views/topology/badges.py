@@ -1,23 +1,18 @@
 """The badges on a card: what runs on its machines, and which members of a pool are unhealthy."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from meshlab.model import State, Topology
 from meshlab.model.components import LoadBalancer
 from meshlab.model.profiles import PROFILES
 from meshlab.model.resolved_design import resolve
+from meshlab.model.scheduling import Placement
 from meshlab.views import style
 from meshlab.views.topology.pools import Card
 from meshlab.views.topology.replicas import describe_replicas
 from meshlab.views.topology.text import estimate_width, truncate, truncate_name
-
-if TYPE_CHECKING:
-    from meshlab.model.scheduling import Placement
 
 BADGE_POINTS = 7.0
 BADGE_GAP = 0.06

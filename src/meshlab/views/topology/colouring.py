@@ -1,14 +1,13 @@
 """Colour the diagram by one value per component: numbers on a scale, and anything else as categories."""
 
-from __future__ import annotations
-
 import colorsys
 import math
 from collections.abc import Mapping
 from decimal import Decimal
 from numbers import Real
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from matplotlib.axes import Axes
 from matplotlib.cm import ScalarMappable
 from matplotlib.colors import LinearSegmentedColormap, Normalize, to_hex
 from matplotlib.patches import Patch
@@ -17,9 +16,6 @@ from meshlab.model import State
 from meshlab.views import style
 from meshlab.views.topology.canvas import Mark, tint
 from meshlab.views.topology.text import truncate
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
 
 # All fills are light enough for dark text. The scale darkens steadily, so that it also reads in grey.
 _SCALE = LinearSegmentedColormap.from_list("meshlab", ["#fff6c2", "#fdbf6b", "#ef6f56"])

@@ -16,6 +16,7 @@ from meshlab.views.topology.services import draw_component_box
 from meshlab.views.topology.shapes import Box, Line, LineStyle, Rectangle, VoterMarker
 from meshlab.views.topology.text import truncate
 
+_KINDS_WITH_DEPENDENCIES = ("workload", "application", "service", "raft-group")
 _MAX_ROWS = 5
 _HEADER_HEIGHT = 0.30
 _ROW_HEIGHT = 0.42
@@ -64,12 +65,7 @@ def find_dependencies(
     topology: Topology, name: str, states: Mapping[str, State], failed: Collection[str]
 ) -> DependencyFocus | None:
     """Return the dependencies of a component after failover, worst first; None if its kind has none."""
-    if name not in topology or topology[name].kind not in (
-        "workload",
-        "application",
-        "service",
-        "raft-group",
-    ):
+    if name not in topology or topology[name].kind not in _KINDS_WITH_DEPENDENCIES:
         return None
     failed_links = (link.name for link in topology.links if not states.get(link.name, State.UP).serving)
     failures = PermanentFailures(topology, (*failed, *failed_links), [])

@@ -1,6 +1,6 @@
 """The details of each component and pool, which the interactive diagram shows on hover."""
 
-from meshlab.base.messages.sanitize import join_truncated
+from meshlab.base.messages.sanitize import format_count, join_truncated
 from meshlab.base.units import humanize_bandwidth, humanize_size
 from meshlab.model import Component, Link, Machine, RaftGroup, Site, Zone
 from meshlab.model.components import Host, LoadBalancer, Uplink, Workload
@@ -75,8 +75,7 @@ def _describe(drawer: TopologyDrawer, component: Component) -> list[str]:
 
 
 def _count_machines(drawer: TopologyDrawer, place: Component) -> str:
-    count = len(drawer.topology.machines_in(place.name))
-    return f"{count:,} machine{'s' * (count != 1)}"
+    return format_count(len(drawer.topology.machines_in(place.name)), "machine")
 
 
 def _describe_machine(drawer: TopologyDrawer, machine: Machine) -> list[str]:

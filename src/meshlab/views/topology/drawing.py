@@ -1,13 +1,11 @@
 """Turn a topology and the states of its components into the shapes of a diagram."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING
 
-from meshlab.model import Machine, Site, State, Topology, Zone
+from meshlab.model import Interval, Machine, Site, State, Topology, Zone
 from meshlab.model.components import Uplink
 from meshlab.model.failover import initial_placement
+from meshlab.simulate.verdict.outcome import Outcome
 from meshlab.views.topology.badges import arrange_badges
 from meshlab.views.topology.canvas import Canvas, Mark
 from meshlab.views.topology.dependencies import DependencyFocus, draw_dependencies
@@ -28,9 +26,6 @@ from meshlab.views.topology.services import (
 )
 from meshlab.views.topology.shapes import Drawing
 from meshlab.views.topology.users import draw_users
-
-if TYPE_CHECKING:
-    from meshlab.simulate.verdict.outcome import Outcome
 
 
 class TopologyDrawer:
@@ -139,6 +134,11 @@ class TopologyDrawer:
         if focus:
             draw_dependencies(canvas, focus, self.cards)
         return canvas.finish()
+
+
+def get_states_at(intervals: Iterable[Interval], time: float) -> dict[str, State]:
+    """Return the state of each component that has one at this time."""
+    return {one.component: one.state for one in intervals if one.start <= time < one.end}
 
 
 def mark_down(topology: Topology, failed: Iterable[str]) -> dict[str, State]:

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from meshlab.base.messages.sanitize import format_count
 from meshlab.model import MachineGroup, Site, State
 from meshlab.views import style
 from meshlab.views.topology.canvas import Canvas, tint
@@ -15,9 +16,8 @@ _PROVIDER_GAP = 0.5
 
 def draw_title(canvas: Canvas) -> None:
     """Draw the cluster's name and size."""
-    machine_count = len(canvas.topology.machines)
-    site_count = len(canvas.topology.sites)
-    size = f": {machine_count:,} machine{'s' * (machine_count != 1)} in {site_count} site{'s' * (site_count != 1)}"
+    machines = format_count(len(canvas.topology.machines), "machine")
+    size = f": {machines} in {format_count(len(canvas.topology.sites), 'site')}"
     name = truncate_name(canvas.topology.name, canvas.layout.width - 0.3 - estimate_width(size, 13), 13)
     canvas.add_text(0.24, 0.24, name + size, 12, bold=True)
 

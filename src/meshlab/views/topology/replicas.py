@@ -1,17 +1,11 @@
 """The states of single chain replicas. Among a diagram's states, each has the name ``WORKLOAD@MACHINE``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING
 
 from meshlab.model import State, Topology
 from meshlab.model.components import Workload
 from meshlab.model.resolved_design import resolve
-from meshlab.simulate.verdict.outcome import settle_outcome
-
-if TYPE_CHECKING:
-    from meshlab.simulate.verdict.outcome import Outcome
+from meshlab.simulate.verdict.outcome import Outcome, settle_outcome
 
 
 def mark_replicas(outcome: Outcome) -> dict[str, State]:

@@ -144,9 +144,8 @@ def select_workloads(topology: Topology) -> list[str]:
     edge_counts = Counter(
         name for edge in list_dependencies(topology) for name in (edge.client, edge.service)
     )
-    names = {workload.name for workload in topology.all_workloads if not workload.group} & {
-        *topology.service_names
-    }
+    ungrouped = {workload.name for workload in topology.all_workloads if not workload.group}
+    names = ungrouped.intersection(topology.service_names)
     return [name for name, _ in edge_counts.most_common() if name in names][:_MAX_LISTED_WORKLOADS]
 
 

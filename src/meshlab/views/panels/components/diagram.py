@@ -232,11 +232,9 @@ class TimelineDiagram(Diagram):
         ]
         if affected:
             return shorten_verdict(affected)
-        return [
-            ("all services with a known state are up", State.UP)
-            if known
-            else ("no service state is known", None)
-        ]
+        if not known:
+            return [("no service state is known", None)]
+        return [("all services with a known state are up", State.UP)]
 
 
 def render_diagram_image(topology: Topology, states: Mapping[str, State], description: str) -> str:

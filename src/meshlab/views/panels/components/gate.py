@@ -1,14 +1,9 @@
 """Stopping a notebook until the user has completed an action in a panel."""
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING
 
+from meshlab.live.target import Target
 from meshlab.model import MeshlabError
-
-if TYPE_CHECKING:
-    from meshlab.live.target import Target
 
 APPROVAL_ENV_VAR = "MESHLAB_APPROVE"
 """Pre-approves changes when a notebook runs without a browser."""

@@ -16,6 +16,7 @@ from meshlab.provision.state.backups import describe_outdated_backup
 from meshlab.provision.state.records import Record, RecordKind
 from meshlab.views.panels.components.panel import render_collapsed
 from meshlab.views.panels.components.steps import format_step_state
+from meshlab.views.state_badges import render_status
 
 MAX_LOG_LINES = 300
 FAILURE_HEADLINES = {
@@ -75,16 +76,12 @@ def render_run_status(
     status: RunStatus | None, lines: Sequence[str], warnings: Sequence[str], *, is_error: bool
 ) -> str:
     """Render the status box. An error, or a pause before an irreversible step, is an alert."""
-    role, style = "status", ""
-    if is_error:
-        role, style = "alert", " bad"
-    elif status is not None and status.pause_reason == "irreversible":
-        role, style = "alert", " warning"
     text = "<br>".join(escape(line) for line in lines if line)
     if billing := get_idle_billing(status):
         text += render_billing(billing)
     text += render_collapsed(f"Preflight warnings ({len(warnings)})", warnings)
-    return f'<div role="{role}" class="meshlab-status{style}">{text}</div>'
+    is_warning = status is not None and status.pause_reason == "irreversible"
+    return render_status(text, is_error=is_error, is_warning=is_warning)
 
 
 def render_billing(billing: Billing) -> str:

@@ -1,11 +1,8 @@
 """The preview of a plan step: its purpose, settings, cost and simulated impact."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from html import escape
-from typing import TYPE_CHECKING
 
 from meshlab.model import State, Topology
 from meshlab.model.health.forks import assume_upgraded
@@ -14,6 +11,7 @@ from meshlab.provision.export.files import render_step_content
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import apply_effects, get_disrupted_components
 from meshlab.provision.guard.plan_evaluation import find_uncreated_components
+from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import (
     describe_effects,
     format_diff,
@@ -21,16 +19,13 @@ from meshlab.provision.plan.preview import (
     format_step_cost,
     format_step_duration,
 )
+from meshlab.provision.plan.step import Step
 from meshlab.provision.run.stops import is_irreversible
 from meshlab.provision.systems.effects import resolve_components, resolve_effects
 from meshlab.provision.systems.operations import OPERATIONS
 from meshlab.provision.systems.permissions import format_permissions
 from meshlab.simulate.run.steady_state import compute_steady_state
 from meshlab.views.state_badges import STATE_SYMBOLS
-
-if TYPE_CHECKING:
-    from meshlab.provision.plan.plan import Plan
-    from meshlab.provision.plan.step import Step
 
 StateTransition = tuple[str, State, State]
 """A service name and its steady state before and after a step."""
@@ -130,7 +125,7 @@ def render_step_preview(plan: Plan, step: Step, impacts: StepImpacts, topology: 
         ),
     ]
     if step.caution:
-        entries.insert(0, ("▲ Caution", [step.caution]))
+        entries.insert(0, ("▲ Warning", [step.caution]))
     if is_irreversible(plan, step):
         entries.insert(0, ("▲ Irreversible", [format_irreversible_warning(plan, step)]))
     body = "".join(

@@ -1,5 +1,6 @@
 """A selectable list of plan steps that shows their states and scrolls to the running step."""
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
@@ -53,9 +54,6 @@ def render_steps(rows: Iterable[tuple[str, str]]) -> str:
 
 def format_state_counts(step_states: Mapping[str, str]) -> str:
     """Summarise step states, for example ``30 done, 48 pending``."""
-    order = [state for state in STEP_SYMBOLS if state in step_states.values()]
-    values = list(step_states.values())
-    return ", ".join(
-        f"{values.count(state)} {_LABELS.get(state, state)}"
-        for state in sorted(order, key=lambda name: name == "waiting")
-    )
+    counts = Counter(step_states.values())
+    order = sorted(STEP_SYMBOLS, key=lambda state: state == "waiting")
+    return ", ".join(f"{counts[state]} {_LABELS.get(state, state)}" for state in order if counts[state])
