@@ -18,8 +18,6 @@ from meshlab.incident.pipeline import analyse_recording
 from meshlab.incident.report.blocks import REPLAY, Page, make_anchor
 from meshlab.incident.report.counterfactuals import CHANGES, SPEC_CHANGES, Counterfactual
 from meshlab.incident.report.episode.probes import find_indirect_outages, format_uncertainty
-from meshlab.incident.report.formatting import (
-)
 from meshlab.incident.report.savings import list_preventive_actions
 from meshlab.incident.report.timeline import build_timeline
 from meshlab.model import Interval, State, Timeline
