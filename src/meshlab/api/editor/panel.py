@@ -149,9 +149,7 @@ class DesignEditor[DesignT: Design](Panel):
         InputError
             `cluster` is not a cluster.
         """
-        if not isinstance(cluster, Design):
-            hint = "pass an edited copy, such as editor.cluster.update(...)"
-            raise InputError.single("edit()", f"expected a cluster, not {type(cluster).__name__}", hint)
+        _check_cluster(cluster)
         self._history.append(_Revision(cluster, (*self._history[-1].edits, description)))
         self._load_revision()
 
@@ -478,3 +476,9 @@ def _describe_stale_price(component: object, values: Mapping[str, str]) -> str:
 
 def _render_orders(design: EvaluatedDesign) -> str:
     return render_purchases(design.resolved.spec, design.conditions.horizon_s, design.conditions.growth)
+
+
+def _check_cluster(cluster: object) -> None:
+    if not isinstance(cluster, Design):
+        hint = "pass an edited copy, such as editor.cluster.update(...)"
+        raise InputError.single("edit()", f"expected a cluster, not {type(cluster).__name__}", hint)
