@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.parsing.coercion import dig
 from meshlab.model import Topology
+from meshlab.provision.plan import step_ids
 from meshlab.provision.systems.kubernetes.objects import ApplyManifest
 from meshlab.provision.systems.kubernetes.waits import PodNetworkReady
 from meshlab.provision.systems.talos.cluster_operations import WaitForMesh
@@ -50,11 +51,8 @@ def format_destroy_notices(plan: Plan, skipped_machines: Sequence[str]) -> list[
         )
     if skipped_machines:
         lines.append(f"not wiped, so cluster secrets remain on their disks: {', '.join(skipped_machines)}")
-    wipe_prefix = "remove/talos/"
     unreachable = [
-        step.id.removeprefix(wipe_prefix)
-        for step in plan.unreachable_steps
-        if step.id.startswith(wipe_prefix)
+        name for step in plan.unreachable_steps if (name := step_ids.TALOS_WIPE.read_subject(step.id))
     ]
     if unreachable:
         flags = "".join(f" --leave-out {name}" for name in unreachable)

@@ -31,6 +31,7 @@ from meshlab.provision.manifests.gitops import get_safeguards, is_exported
 from meshlab.provision.manifests.vault import NAMESPACE as VAULT_NAMESPACE
 from meshlab.provision.manifests.vault import STATEFUL_SET as VAULT_STATEFUL_SET
 from meshlab.provision.manifests.vault import Manifest, find_seal
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.step import Step
@@ -45,7 +46,7 @@ from meshlab.provision.systems.kubernetes.statefulset_rollout import (
     find_lost_labels,
     list_outdated_pods,
 )
-from meshlab.provision.systems.monitoring import RULES_STEP_PREFIX, add_monitoring_steps
+from meshlab.provision.systems.monitoring import add_monitoring_steps
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Found, StepFailed
 from meshlab.provision.systems.session import open_context
@@ -228,7 +229,7 @@ class _Comparison:
         # The monitors are planned only where the Prometheus Operator's objects can be read.
         kinds = [(kind, space) for kind in _NAMESPACED_KINDS for space in (CHAINS_NAMESPACE, VAULT_NAMESPACE)]
         kinds.append(("PersistentVolume", ""))
-        if topology.monitoring and any(step.id.startswith(RULES_STEP_PREFIX) for step in steps):
+        if topology.monitoring and any(step_ids.ALERT_RULES.matches(step.id) for step in steps):
             kinds.append(("PodMonitor", topology.monitoring.namespace))
         elif topology.monitoring:
             self._find_unread_monitors(topology.monitoring.namespace)

@@ -14,6 +14,7 @@ from meshlab.live.omni.roles import format_account_command
 from meshlab.live.target_lookup import TARGET_FILE
 from meshlab.model import Topology, Workload
 from meshlab.model.chains.recovery import estimate_recovery
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.state.backups import describe_outdated_backup
 from meshlab.provision.state.connections import JOIN_TOKEN
@@ -21,7 +22,6 @@ from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems import backups
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.images import get_offline_reason
-from meshlab.provision.systems.monitoring import RULES_STEP_PREFIX
 from meshlab.provision.systems.verify import VERIFY_STEP_ID
 from meshlab.review import review
 
@@ -209,7 +209,7 @@ def _assess_key_backup(evidence: Evidence) -> Progress:
 def _assess_alerts(evidence: Evidence) -> Progress:
     if evidence.builder.topology.monitoring is None:
         return Progress("open", "add `monitoring`")
-    if any(step.startswith(RULES_STEP_PREFIX) for step in evidence.builder.completed_steps):
+    if any(map(step_ids.ALERT_RULES.matches, evidence.builder.completed_steps)):
         return _DONE
     return _assess_unobserved(evidence)  # A Prometheus without the operator may have the exported rules.
 

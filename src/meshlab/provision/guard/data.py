@@ -23,6 +23,7 @@ from meshlab.provision.guard.stored_data import (
     read_stored_data,
 )
 from meshlab.provision.manifests.storage import get_local_path
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.data_loss import (
     LAST_COPY,
     DataLoss,
@@ -127,7 +128,7 @@ def guard_data(step: Step, context: OperationContext, *, attempted: bool = False
     The steps that dismantle a cluster or an instance are not checked here: earlier steps have removed its APIs.
     """
     scope = step.declaration.destroys
-    if scope not in _MACHINE_SCOPES or not step.effects or step.id.startswith("remove/"):
+    if scope not in _MACHINE_SCOPES or not step.effects or step_ids.REMOVAL.matches(step.id):
         return
     assert context.journal is not None
     machine = step.effects[0].component

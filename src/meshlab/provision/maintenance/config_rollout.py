@@ -24,6 +24,7 @@ from meshlab.provision.maintenance.rejoin_waits import (
     has_chain_replica,
 )
 from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.field_diff import FieldDiff
@@ -169,11 +170,11 @@ def _add_missing_uncordons(builder: PlanBuilder, observed: ObservedState) -> Non
     for record in observed.context.ownership.current_rows:
         if record.run.startswith("bring-up") and record.kind is RecordKind.INTENT:
             cordoned.add(record.step)
-        elif record.step.startswith("kubernetes/uncordon-") and record.kind in COMPLETION_KINDS:
-            cordoned.discard(record.step.replace("uncordon", "drain", 1))
+        elif step_ids.UNCORDON.matches(record.step) and record.kind in COMPLETION_KINDS:
+            cordoned.discard(step_ids.DRAIN.format(step_ids.UNCORDON.read_subject(record.step)))
     cordoned -= {step.id for step in builder.steps}
     for machine in builder.topology.machines:
-        if f"kubernetes/drain-{machine.name}" in cordoned:
+        if step_ids.DRAIN.format(machine.name) in cordoned:
             configured = _OMNI_STEP if builder.mode == "omni" else _get_config_step(builder, machine)
             add_uncordon_step(builder, machine, configured)
 
@@ -194,8 +195,8 @@ def _hold_until_released(builder: PlanBuilder, rollout: Rollout | None) -> None:
     _mark_step(builder, _OMNI_STEP, held=[machine.name for machine in machines])
 
 
-def _add_needs(builder: PlanBuilder, step_ids: Collection[str], needs: Sequence[str]) -> None:
-    builder.steps = [_with_needs(step, needs) if step.id in step_ids else step for step in builder.steps]
+def _add_needs(builder: PlanBuilder, dependents: Collection[str], needs: Sequence[str]) -> None:
+    builder.steps = [_with_needs(step, needs) if step.id in dependents else step for step in builder.steps]
 
 
 def _with_needs(step: Step, needs: Sequence[str]) -> Step:
@@ -211,8 +212,8 @@ def _mark_step(builder: PlanBuilder, step_id: str, *, caution: str = "", **field
 
 
 def _get_config_step(builder: PlanBuilder, machine: Machine) -> str:
-    system = "omni" if builder.mode == "omni" else "talos"
-    return f"{system}/{machine.name}-config"
+    pattern = step_ids.OMNI_CONFIG if builder.mode == "omni" else step_ids.TALOS_CONFIG
+    return pattern.format(machine.name)
 
 
 def _add_omni_turn(builder: PlanBuilder, machine: Machine) -> str:
@@ -337,7 +338,9 @@ def _add_waits_for_earlier_turns(
 def _has_unfinished_turn(records: Sequence[Record], machine: Machine, config_step: str) -> bool:
     """Return whether a running machine got a new config, and no later wait or verification saw it working."""
     proofs = (f"talos/components-{machine.name}", f"talos/ready-{machine.name}")
-    is_installed = config_step.startswith("omni/")  # In direct mode, the same step also installs Talos.
+    is_installed = step_ids.OMNI_CONFIG.matches(
+        config_step
+    )  # In direct mode, the same step also installs Talos.
     is_unfinished = False
     for record in records:
         if record.kind in COMPLETION_KINDS:

@@ -34,8 +34,6 @@ from meshlab.provision.systems.talos.cluster_operations import (
 )
 from meshlab.provision.systems.talos.steps import ETCD_VOTERS_DURATION, REBOOT_DURATION
 
-_REMOVE_MEMBER_STEP_PREFIX = "etcd/stranger-"
-
 
 def plan_member_repair(topology: Topology, target: Target, *, drain: bool | None = None) -> Plan:
     """Plan making etcd's voters match the spec's control plane, or return the unfinished plan for this.
@@ -55,7 +53,8 @@ def plan_member_repair(topology: Topology, target: Target, *, drain: bool | None
 
 
 def is_member_repair_plan(plan: Plan) -> bool:
-    return any(step.runs(RejoinEtcd) or step.id.startswith(_REMOVE_MEMBER_STEP_PREFIX) for step in plan)
+    removes_unknown_member = any(removal.member_id for removal in RemoveEtcdMember.find_in(plan))
+    return removes_unknown_member or any(step.runs(RejoinEtcd) for step in plan)
 
 
 def _add_steps(builder: PlanBuilder, observed: ObservedState, drain: bool | None) -> None:
@@ -125,7 +124,7 @@ def _add_member_removal(
     builder: PlanBuilder, membership: EtcdMembership, member: UnknownEtcdMember, prerequisite: str
 ) -> str:
     return builder.add(
-        f"{_REMOVE_MEMBER_STEP_PREFIX}{member.id}",
+        f"etcd/stranger-{member.id}",
         RemoveEtcdMember(member_id=member.id, control_plane=list(membership.voters)),
         title=f"Remove etcd member {member.name}",
         why="etcd allows one learner at a time, so this stale learner blocks control-plane nodes from joining."

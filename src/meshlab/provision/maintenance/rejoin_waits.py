@@ -10,6 +10,7 @@ from meshlab.model import Machine, State
 from meshlab.model.platform.chain_names import name_replicas
 from meshlab.provision.manifests import vault
 from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
@@ -58,7 +59,7 @@ def add_workload_baseline(
 def add_drain_step(builder: PlanBuilder, machine: Machine, *prerequisites: str) -> str:
     """Add the drain of a node that comes back. Pass `drained` to `add_recovery_waits` to uncordon it."""
     return builder.add(
-        f"kubernetes/drain-{machine.name}",
+        step_ids.DRAIN.format(machine.name),
         DrainNode(node=machine.name, address=machine.address),
         title=f"Drain {machine.name}",
         why="Stops pods gracefully, within their disruption budgets."
@@ -96,7 +97,7 @@ def get_drain_option(plan: Plan) -> bool | None:
 def add_uncordon_step(builder: PlanBuilder, machine: Machine, *prerequisites: str) -> str:
     """Add the step that ends a drain."""
     return builder.add(
-        f"kubernetes/uncordon-{machine.name}",
+        step_ids.UNCORDON.format(machine.name),
         UncordonNode(node=machine.name, address=machine.address),
         title=f"Uncordon {machine.name}",
         why="Pods with local volumes on this node stay Pending until it is uncordoned.",
@@ -244,7 +245,9 @@ def add_vault_and_chain_recovery(builder: PlanBuilder, machine: Machine, last_st
     if workload and name in workload.machines:
         pods = vault.list_pod_names(workload.replicas)
         reason = "Any Vault pod may have been on the rebooted node and restarted sealed. Unsealed pods are skipped."
-        unseal_steps = add_unseal_steps(builder, pods, reason, last_step, id_suffix=f"-after-{name}")
+        unseal_steps = add_unseal_steps(
+            builder, pods, reason, last_step, id_suffix=step_ids.format_recovery_suffix(name)
+        )
         last_steps = [
             builder.add(
                 f"vault/voters-after-{name}",
@@ -255,4 +258,7 @@ def add_vault_and_chain_recovery(builder: PlanBuilder, machine: Machine, last_st
                 needs=unseal_steps,
             )
         ]
-    return [*last_steps, *add_replica_waits(builder, [machine], last_step, suffix=f"-after-{name}")]
+    return [
+        *last_steps,
+        *add_replica_waits(builder, [machine], last_step, suffix=step_ids.format_recovery_suffix(name)),
+    ]

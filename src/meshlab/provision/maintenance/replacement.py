@@ -22,6 +22,7 @@ from meshlab.provision.maintenance.running_workers import (
     read_members,
 )
 from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.state.records import COMPLETION_KINDS, Record
@@ -186,7 +187,7 @@ def explain_absence(observed: ObservedState, name: str) -> tuple[str, str]:
 def is_retired(rows: Sequence[Record], name: str) -> bool:
     """Return whether a machine's retirement has completed, and it has not joined again since."""
     retirement = f"kubernetes/node-{name}"
-    steps = (retirement, f"omni/{name}-joined", f"talos/{name}-config")
+    steps = (retirement, step_ids.OMNI_JOIN.format(name), step_ids.TALOS_CONFIG.format(name))
     completed = (row.step for row in reversed(rows) if row.step in steps and row.kind in COMPLETION_KINDS)
     return next(completed, "") == retirement
 
@@ -220,11 +221,11 @@ def _describe_installation(
         installs = plan.actions[step] is Action.CREATE and step not in plan.missing_prerequisites
         effect = "a new instance starts with empty disks"
     elif plan.mode == "omni":
-        step, join_step = f"omni/{name}-inspected", f"omni/{name}-joined"
+        step, join_step = step_ids.OMNI_INSPECTION.format(name), step_ids.OMNI_JOIN.format(name)
         has_existed = join_step in completed
         installs = plan.actions.get(step) is Action.WAIT and step not in plan.missing_prerequisites
     else:
-        step = f"talos/{name}-config"
+        step = step_ids.TALOS_CONFIG.format(name)
         has_existed = step in completed
         installs = plan.actions.get(step) is Action.CREATE
     # A machine that is added need not have booted yet.

@@ -23,6 +23,7 @@ from meshlab.model.spec import load
 from meshlab.provision.manifests.endpoints import build_external_service
 from meshlab.provision.manifests.initial_data import read_archive_url
 from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.declaration import ReplicaGuard
 from meshlab.provision.plan.durations import StepDuration
@@ -321,7 +322,7 @@ def _add_start_step(
             needs=prerequisites,
         )
     return builder.add(
-        f"kubernetes/{name}-statefulset",
+        step_ids.STATEFUL_SET.format(name),
         ApplyReplica(
             manifest=change.manifest,
             machine=machine,

@@ -8,6 +8,7 @@ from meshlab.provision.maintenance.rejoin_waits import add_workload_baseline, ad
 from meshlab.provision.maintenance.replacement import is_retired
 from meshlab.provision.maintenance.running_workers import find_applied_machine, is_in_spec, read_members
 from meshlab.provision.observed_state import ObservedState, observe_cluster
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
@@ -140,7 +141,7 @@ def get_lost_machines(plan: Plan) -> tuple[str, ...]:
     return tuple(
         name
         for name in get_retired_machines(plan)
-        if f"kubernetes/drain-{name}" not in {step.id for step in plan}
+        if step_ids.DRAIN.format(name) not in {step.id for step in plan}
     )
 
 
@@ -294,7 +295,7 @@ def _add_etcd_member_removal(
 def _add_drain(builder: PlanBuilder, machine: Machine, prerequisites: Sequence[str]) -> str:
     name = machine.name
     return builder.add(
-        f"kubernetes/drain-{name}",
+        step_ids.DRAIN.format(name),
         DrainNode(node=name),
         title=f"Drain {name}",
         why="Evicts pods gracefully so that they are rescheduled on other nodes.",

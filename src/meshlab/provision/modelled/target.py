@@ -20,6 +20,7 @@ from meshlab.provision.modelled.cluster import ModelledCluster
 from meshlab.provision.modelled.kubernetes import OWNER_ID, ModelledKubernetes
 from meshlab.provision.modelled.omni import ModelledOmni
 from meshlab.provision.modelled.talos import ModelledTalos
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG, Connections
@@ -66,7 +67,7 @@ def _probe(cluster: ModelledCluster, spec: Topology, step: Step, context: Operat
     if isinstance(operation, MachineJoined):  # New servers are assumed to have booted.
         return Found(MachineResult(uuid=step.declaration.address))
 
-    applied = cluster.completed_steps.get(step.id.removeprefix("remove/"))
+    applied = cluster.completed_steps.get(step_ids.get_creation_id(step.id))
     if isinstance(operation, InstanceType):
         applied = cluster.completed_steps.get(f"aws/{step.declaration.machine}")
     if applied is None:

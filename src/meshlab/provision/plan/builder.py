@@ -10,6 +10,7 @@ from typing import Any, Literal
 from meshlab.live.target import Target
 from meshlab.model import Machine, MeshlabError, Topology, Workload
 from meshlab.model.assumptions.observed import without_observed_hardware
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.data_loss import DataLoss
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.field_diff import FieldDiff
@@ -66,11 +67,11 @@ class PlanBuilder:
         needs: Iterable[str] = (),
         **more: Any,
     ) -> str:
-        """Add a step and return its id. Its system defaults to the first segment of the id.
+        """Add a step and return its id. Its system defaults to the one that the id names.
 
         `needs` and `more_needs` list the ids of its prerequisites, and `more` sets further fields of `Step`.
         """
-        system = more.pop("system", None) or id.split("/")[0]
+        system = more.pop("system", None) or step_ids.get_system(id)
         if not isinstance(operation, str):
             more["settings"] = operation.to_settings()
             more.setdefault("cost", operation.estimate_cost(self.topology))

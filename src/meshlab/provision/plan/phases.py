@@ -1,6 +1,7 @@
 """Group a plan's steps into phases for display. Phases are derived, so they are not part of the plan's hash."""
 
 from meshlab.model import Topology
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.plan.traits import Trait
@@ -48,7 +49,9 @@ def phases(plan: Plan, topology: Topology) -> dict[str, str]:
 
 
 def _get_system_phase(step: Step) -> str:
-    return _PHASE_BY_SYSTEM.get(step.id.partition("/")[0]) or _PHASE_BY_SYSTEM.get(step.system, step.system)
+    return _PHASE_BY_SYSTEM.get(step_ids.get_system(step.id)) or _PHASE_BY_SYSTEM.get(
+        step.system, step.system
+    )
 
 
 def _get_layer_phase(step: Step, topology: Topology, mode: str) -> str:
@@ -60,15 +63,14 @@ def _get_layer_phase(step: Step, topology: Topology, mode: str) -> str:
         return "Machines"
     if step.system in ("omni", "strongbox"):
         return _PHASE_BY_SYSTEM["talos"]
-    if step.id.startswith("kubernetes/vault-"):
+    if step_ids.VAULT_OBJECT.matches(step.id):
         return _PHASE_BY_SYSTEM["vault"]
     owners = ("chains", *(workload.name for workload in topology.workloads))
-    if step.id.startswith(tuple(f"kubernetes/{owner}-" for owner in owners)):
+    if any(step_ids.is_object_of(step.id, owner) for owner in owners):
         return _PHASE_BY_SYSTEM["chains"]
     return _get_system_phase(step)
 
 
 def _get_machine_phase(step: Step, topology: Topology) -> str:
-    # The longest match wins: a step for "big-node-1" also ends in "-node-1".
-    names = [machine.name for machine in topology.machines if step.id.endswith(f"-{machine.name}")]
-    return f"Machine {max(names, key=len)}" if names else ""
+    name = step_ids.find_machine(step.id, (machine.name for machine in topology.machines))
+    return f"Machine {name}" if name else ""

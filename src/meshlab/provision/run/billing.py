@@ -17,6 +17,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from meshlab.model import Topology
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.preview import format_monthly_cost
 from meshlab.provision.plan.step import Cost, Step
@@ -97,7 +98,7 @@ def compute_billing(
 ) -> Billing:
     """Return the billed resources according to the `records` of all runs. `load_plan` loads a run's plan."""
     history = _group_by_resource(records)
-    steps = {step.id.removeprefix("remove/"): step for step in plan}
+    steps = {step_ids.get_creation_id(step.id): step for step in plan}
     charges = {}
     failed_launch = _find_failed_launch(history.get("aws/running", []))
     for name in dict.fromkeys([*steps, *history]):
@@ -144,7 +145,7 @@ def compute_billing(
 def _exists(plan: Plan, step: Step | None, last_completion: Record | None) -> bool:
     """Return whether a resource exists, by the rules at the top of this module. `step` is its step in the plan."""
     was_created = False
-    if last_completion and not last_completion.step.startswith("remove/"):
+    if last_completion and not step_ids.REMOVAL.matches(last_completion.step):
         was_created = "of_others" not in last_completion.data  # meshlab does not manage such a resource.
     if last_completion and last_completion.run == plan.run:
         return was_created
@@ -173,7 +174,7 @@ def _group_by_resource(records: Iterable[Record]) -> dict[str, list[Record]]:
         if row.step == "verify/nothing-left" and row.kind is RecordKind.RESULT:
             # A destroy keeps Vault's KMS key while Vault snapshots need it.
             history = {name: rows for name, rows in history.items() if name == "aws/vault-key"}
-        elif (name := row.step.removeprefix("remove/")).startswith("aws/"):
+        elif step_ids.AWS.matches(name := step_ids.get_creation_id(row.step)):
             history.setdefault(name, []).append(row)
     return history
 

@@ -9,6 +9,7 @@ from meshlab.base.folders.durable import replace_durably
 from meshlab.base.messages.suggestions import suggest_names
 from meshlab.base.parsing import read_json
 from meshlab.model import InputError
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.changes import list_lost
 from meshlab.provision.plan.destruction import LASTING_LOSSES
 from meshlab.provision.plan.plan import Action, Plan
@@ -189,7 +190,7 @@ def find_step(plan: Plan, name: str, option_name: str = "step") -> Step:
         return plan[name]
     text = str(name)
     exact_matches = [
-        step_id for step_id in ids if step_id.endswith(f"/{text}") or plan[step_id].title == text
+        step_id for step_id in ids if step_ids.has_name(step_id, text) or plan[step_id].title == text
     ]
     suggestions = exact_matches or suggest_names(text, ids)
     hint = (
@@ -233,7 +234,7 @@ def format_pause_warnings(plan: Plan, completed_steps: Collection[str]) -> list[
         unseal = [
             step.id
             for step in pending_steps
-            if step.runs(UnsealVault) and step.id.endswith(f"-after-{machine}")
+            if step.runs(UnsealVault) and step_ids.is_recovery_of(step.id, machine)
         ]
         if unseal:
             warnings.append(f"Vault on {machine} may be down or sealed until {unseal[-1]} has run")

@@ -20,6 +20,7 @@ from meshlab.model.components.services import SNAPSHOT_FOLDER
 from meshlab.provision.manifests import backups as manifests
 from meshlab.provision.manifests import vault
 from meshlab.provision.manifests.secret_recipes import SecretRecipe
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
@@ -276,7 +277,8 @@ def _is_new(builder: PlanBuilder) -> bool:
     """A run that has begun may resume, and an adopted cluster is running."""
     if builder.only_workloads:
         return not any(
-            step.startswith(("kubernetes/vault-", "strongbox/adopt-")) for step in builder.completed_steps
+            step_ids.VAULT_OBJECT.matches(step) or step_ids.ADOPTION.matches(step)
+            for step in builder.completed_steps
         )
     return not builder.completed_steps
 

@@ -21,6 +21,7 @@ from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.clients import get_deployment
 from meshlab.provision.manifests.monitoring import API_VERSION, KUBELET_READER, MonitoredCluster
 from meshlab.provision.manifests.vault import Manifest
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.chains.archives import list_leaves_before_downloads
@@ -37,9 +38,6 @@ from meshlab.provision.systems.verify import VerifyCluster
 if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi
 
-_STEP_PREFIX = "kubernetes/monitoring."
-"""A step's ID goes on with the kind, namespace and name, so that the journal shows what may have to be removed."""
-RULES_STEP_PREFIX = f"{_STEP_PREFIX}PrometheusRule"
 _DERIVED_ANNOTATION = "meshlab/derived-labels"
 """The keys of the labels that an object has because of Prometheus's selectors."""
 _TARGET_LABELS = (CLUSTER_LABEL, "job", "instance", "container")
@@ -80,7 +78,7 @@ def add_monitoring_steps(
     services = cluster.build_services() if cluster else []
     access = cluster.build_kubelet_access() if cluster else []
     objects = cluster.build_operator_objects() if cluster else []
-    earlier = {step for step in builder.completed_steps if step.startswith(_STEP_PREFIX)}
+    earlier = set(filter(step_ids.MONITORING_OBJECT.matches, builder.completed_steps))
     wanted = {_format_step_id(item) for item in services + access + objects}
     unwanted = [_parse_step_id(step) for step in sorted(earlier - wanted)]
     api = _find_ready_api(context) if cluster or unwanted else None
@@ -207,17 +205,17 @@ def _add_apply_step(
     *needs: str,
     operation: type[ApplyManifest] = ApplyManifest,
 ) -> str:
-    name = _format_step_id(item).removeprefix("kubernetes/")
+    name = step_ids.KUBERNETES.read_subject(_format_step_id(item))
     return add_apply_step(builder, name, item, reason, *needs, operation=operation)
 
 
 def _format_step_id(item: Manifest) -> str:
     metadata = item["metadata"]
-    return f"{_STEP_PREFIX}{item['kind']}.{metadata.get('namespace', '')}.{metadata['name']}"
+    return step_ids.format_monitoring_id(item["kind"], metadata.get("namespace", ""), metadata["name"])
 
 
 def _parse_step_id(step_id: str) -> Manifest:
-    kind, namespace, name = step_id.removeprefix(_STEP_PREFIX).split(".", 2)
+    kind, namespace, name = step_ids.read_monitoring_id(step_id)
     return refer_to(_API_VERSIONS.get(kind, API_VERSION), kind, name, namespace)
 
 
@@ -262,7 +260,7 @@ def describe_unapplied_monitors(steps: Iterable[Step], topology: Topology) -> li
     if topology.monitoring is None:
         return []
     steps = list(steps)
-    if any(step.id.startswith(RULES_STEP_PREFIX) for step in steps):
+    if any(step_ids.ALERT_RULES.matches(step.id) for step in steps):
         checks = VerifyCluster.find_in(steps)
         notices = (dig(check.expectations, verification.NAME, "notice") for check in checks)
         return list(filter(None, notices))

@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from meshlab.live.target import Target
 from meshlab.model import Topology
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
@@ -53,7 +54,7 @@ def read_recorded_locations(journal: Journal) -> set[AwsLocation]:
     location_by_run: dict[str, AwsLocation] = {}
     creating_steps: set[tuple[str, str]] = set()
     for row in journal.records():
-        if row.life != generation or not row.step.startswith("aws/"):
+        if row.life != generation or not step_ids.AWS.matches(row.step):
             continue
         if row.step == PREFLIGHT_STEP_ID:
             if "account" in row.data:

@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 from meshlab.base.units import humanize_duration
 from meshlab.live import permission
 from meshlab.model import Topology
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.field_diff import FieldDiff
@@ -49,8 +50,6 @@ CLUSTER_TAG = "meshlab:cluster"
 PART_TAG = "meshlab:part"
 OWNER_TAG = "meshlab:owner"
 MACHINE_TAG = "meshlab:machine"
-REMOVE_PREFIX = "remove/"
-"""A removal step's id is this prefix plus the id of the step that created the resource."""
 _INTERRUPTED_MESSAGE = "a run was interrupted while creating this resource"
 
 
@@ -118,7 +117,7 @@ def find_cluster_resources(context: OperationContext, kind: str) -> list[Any]:
 def expect_recent_resources(context: OperationContext) -> None:
     """Tell the session what an earlier runner has just created, so that "not found" is treated as read lag."""
     for row in context.journal.records() if context.journal else ():
-        is_creation = row.kind in COMPLETION_KINDS and row.step.startswith("aws/") and "id" in row.data
+        is_creation = row.kind in COMPLETION_KINDS and step_ids.AWS.matches(row.step) and "id" in row.data
         if is_creation and _get_remaining_lag_s(context, row.time):
             context.connections.aws.mark_created(str(row.data["id"]))
 
@@ -289,7 +288,7 @@ class AwsOperation(AwsStep):
         if not intents:
             return False
         was_created_or_removed_since = any(
-            row.seq > intents[-1].seq and row.step.removeprefix(REMOVE_PREFIX) == create_step
+            row.seq > intents[-1].seq and step_ids.get_creation_id(row.step) == create_step
             for row in completions
         )
         return not was_created_or_removed_since
@@ -297,7 +296,7 @@ class AwsOperation(AwsStep):
     @property
     def _create_step_id(self) -> str:
         """The id of the step that creates the resource. It differs from this step's id in a removal."""
-        return self.step.id.removeprefix(REMOVE_PREFIX)
+        return step_ids.get_creation_id(self.step.id)
 
     def _require_owned(self, resources: list[Any], context: OperationContext) -> None:
         """Reads are eventually consistent, so a listing can contain what the check before the step did not."""
@@ -341,7 +340,7 @@ class AwsOperation(AwsStep):
     def _wait_for_consistent_reads(self, context: OperationContext) -> bool:
         """Wait until reads show the last deletion, or in a removal the last creation. Return whether it waited."""
         is_removal = self.step.intent == "remove"
-        opposite_step = self._create_step_id if is_removal else REMOVE_PREFIX + self._create_step_id
+        opposite_step = self._create_step_id if is_removal else step_ids.REMOVAL.format(self._create_step_id)
         rows = context.journal.read_step_records(opposite_step) if context.journal else []
         completions = [row for row in rows if row.kind in COMPLETION_KINDS]
         if not completions:
@@ -418,7 +417,9 @@ class AwsOperation(AwsStep):
         history = []
         for row in context.journal.records() if context.journal else []:
             # A completed removal has deleted whatever the creation left, so it closes the intent too.
-            is_completed_removal = row.step == REMOVE_PREFIX + create_step and row.kind in COMPLETION_KINDS
+            is_completed_removal = (
+                row.step == step_ids.REMOVAL.format(create_step) and row.kind in COMPLETION_KINDS
+            )
             if row.step == create_step or is_completed_removal:
                 history.append(row)
         return find_open_intent(history) is not None

@@ -7,6 +7,7 @@ from dataclasses import dataclass, fields, replace
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from meshlab.model import Machine, Topology
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.declaration import Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
@@ -88,7 +89,7 @@ def get_recorded_ids(context: OperationContext) -> set[str]:
 def get_created_ids(context: OperationContext) -> set[str]:
     """Return the AWS resource ids in the journal, also from before a destroy, except those of an existing network."""
     rows = context.journal.records() if context.journal else []
-    aws_rows = [row for row in rows if row.step.startswith("aws/") and not row.data.get("existing")]
+    aws_rows = [row for row in rows if step_ids.AWS.matches(row.step) and not row.data.get("existing")]
     return {str(row.data.get("id", "")) for row in aws_rows}
 
 

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.live.aws import scaling
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.model import MachineGroup, Topology
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.settings import setting
@@ -28,7 +29,6 @@ from meshlab.provision.systems.aws.calls import (
     MACHINE_TAG,
     OWNER_TAG,
     PART_TAG,
-    REMOVE_PREFIX,
     AwsOperation,
     find_cluster_resources,
     ignore_not_found,
@@ -43,8 +43,6 @@ from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, Step
 if TYPE_CHECKING:
     from meshlab.live.aws.objects import Instance
     from meshlab.live.aws.session import AwsSession
-
-_STEP_PREFIX = "aws/group/"
 
 
 def list_grouped_machines(topology: Topology) -> list[str]:
@@ -64,9 +62,9 @@ def _read_recorded_groups(builder: PlanBuilder) -> dict[str, bool]:
         generation = journal.read_generation()
         may_exist = {}
         for row in journal.records():  # The last record of a group decides.
-            if row.life == generation and row.step.removeprefix(REMOVE_PREFIX).startswith(_STEP_PREFIX):
-                _, _, machine = row.step.rpartition("/")
-                is_removed = row.step.startswith(REMOVE_PREFIX) and row.kind in COMPLETION_KINDS
+            machine = step_ids.SCALING_GROUP.read_subject(step_ids.get_creation_id(row.step))
+            if machine and row.life == generation:
+                is_removed = step_ids.REMOVAL.matches(row.step) and row.kind in COMPLETION_KINDS
                 may_exist[machine] = not is_removed
         return may_exist
 
@@ -79,7 +77,7 @@ def add_group_steps(builder: PlanBuilder) -> None:
         subnet = f"aws/subnet-{machine.zone}"
         inputs = (f"aws/{machine.name}", TEMPLATE_STEP_ID, subnet)
         builder.add(
-            _STEP_PREFIX + machine.name,
+            step_ids.SCALING_GROUP.format(machine.name),
             AutoScalingGroup.for_machine(builder.topology.name, machine.name, subnet),
             title=f"Create the Auto Scaling group of {machine.name}",
             why="Holds this one instance with scaling, health checks and rebalancing suspended, so it never terminates"
@@ -89,7 +87,7 @@ def add_group_steps(builder: PlanBuilder) -> None:
             reads=inputs,
             natural_key="group name",
         )
-        previous = (_STEP_PREFIX + machine.name,)
+        previous = (step_ids.SCALING_GROUP.format(machine.name),)
     for name, exists in _read_recorded_groups(builder).items():
         if exists and name not in grouped_machines:
             _add_group_removal(builder, name, "aws/preflight")
@@ -107,13 +105,12 @@ def add_group_removals(builder: PlanBuilder, *prerequisites: str, only_machine: 
 
 def _add_group_removal(builder: PlanBuilder, machine: str, *prerequisites: str) -> str:
     return builder.add(
-        REMOVE_PREFIX + _STEP_PREFIX + machine,
+        step_ids.REMOVAL.format(step_ids.SCALING_GROUP.format(machine)),
         AutoScalingGroup.for_machine(builder.topology.name, machine),
         title=f"Delete the Auto Scaling group of {machine}",
         why="Detaches the instance first, so deleting the group does not terminate it.",
         duration=AWS_CALL_DURATION,
         needs=prerequisites,
-        system="aws",
         intent="remove",
         natural_key="group name",
     )
@@ -130,7 +127,7 @@ def suspend_instance_group(instance: Instance, context: OperationContext) -> Non
 def _classify(group: scaling.ScalingGroup, context: OperationContext) -> LiveResource:
     ownership = context.ownership
     _, _, machine = group.id.rpartition("/")
-    legacy = ownership.created_by_legacy_step(_STEP_PREFIX + machine, group.created)
+    legacy = ownership.created_by_legacy_step(step_ids.SCALING_GROUP.format(machine), group.created)
     description = f"AWS Auto Scaling group {group.id}"
     return ownership.classify(description, group.arn, group.tags.get(OWNER_TAG, ""), legacy=legacy)
 

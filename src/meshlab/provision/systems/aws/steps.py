@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from meshlab.model import Machine, Site, State, Zone
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
@@ -36,7 +37,7 @@ from meshlab.provision.systems.aws.addresses import (
     add_endpoint_step,
     get_managed_dns_name,
 )
-from meshlab.provision.systems.aws.calls import AWS_CALL_DURATION, CLUSTER_TAG, REMOVE_PREFIX
+from meshlab.provision.systems.aws.calls import AWS_CALL_DURATION, CLUSTER_TAG
 from meshlab.provision.systems.aws.existing_network import ExistingNetwork, ExistingResource
 from meshlab.provision.systems.aws.firewall import build_egress_rules, build_ingress_rules, uses_default_rules
 from meshlab.provision.systems.aws.instances import Ec2Instance, InstancesRunning
@@ -370,7 +371,7 @@ def add_aws_removal_steps(builder: PlanBuilder) -> None:
     if builder.vault_snapshots:
         creation_steps.pop("aws/vault-key", None)
     earlier_steps = [step.id for step in builder.steps]
-    subnets = [step for step in creation_steps if step.startswith("aws/subnet-")]
+    subnets = [step.id for step in creation_steps.values() if step.runs(network.SubnetOperation)]
     groups = scaling.add_group_removals(builder, *earlier_steps)
     last_steps = []
     for machine in builder.cloud_machines:
@@ -438,7 +439,6 @@ def add_leftover_check(builder: PlanBuilder, remains: Sequence[str] = ()) -> Non
         why="Searches AWS for leftover tagged resources, those in meshlab's journal and those created by Kubernetes.",
         duration=AWS_CALL_DURATION,
         needs=builder.leaf_steps,
-        system="verify",
         intent="check",
         caution=caution,
     )
@@ -469,13 +469,12 @@ def _add_removal_step(builder: PlanBuilder, step: Step, duration: StepDuration, 
             " unless you run `aws kms cancel-key-deletion`"
         )
     return builder.add(
-        f"{REMOVE_PREFIX}{step.id}",
+        step_ids.REMOVAL.format(step.id),
         step.read_operation(),
         title=_CREATION_VERB_PATTERN.sub(lambda match: _REMOVAL_VERBS[match[0]], step.title, count=1),
         why=reason,
         duration=duration,
         needs=prerequisites,
-        system="aws",
         intent="remove",
         natural_key=step.natural_key,
         effects=effects,

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.systems.exported import Export
 
@@ -30,7 +31,7 @@ def escape_template(text: str) -> str:
 
 def to_resource_name(step_id: str) -> str:
     """Convert a step id to a Terraform name, which cannot contain a dot or start with a digit."""
-    return re.sub(r"\.|^(?=\d)", "_", step_id.removeprefix("aws/"))
+    return re.sub(r"\.|^(?=\d)", "_", step_ids.AWS.read_subject(step_id) or step_id)
 
 
 @dataclass(frozen=True)

@@ -8,6 +8,7 @@ from meshlab.model import MeshlabError, Workload
 from meshlab.model.chains.replicas import ChainReplica, list_replicas
 from meshlab.model.image_names import is_open_release
 from meshlab.provision.manifests.gitops import is_exported
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems.chains.running import (
@@ -66,8 +67,8 @@ def _read_down_machines(context: OperationContext) -> frozenset[str]:
 def _list_unverified(context: OperationContext) -> frozenset[str]:
     names = set()
     for row in context.ownership.current_rows:
-        if row.kind is RecordKind.INTENT and row.step.endswith("-statefulset"):
-            names.add(row.step.removeprefix("kubernetes/").removesuffix("-statefulset"))
+        if row.kind is RecordKind.INTENT and step_ids.STATEFUL_SET.matches(row.step):
+            names.add(step_ids.STATEFUL_SET.read_subject(row.step))
         elif row.kind in COMPLETION_KINDS and row.step == "verify/claims":
             names.clear()
     return frozenset(names)
@@ -102,7 +103,7 @@ def is_new_replica(builder: PlanBuilder, name: str) -> bool:
         return exported.get(name) is None
     deployed = get_deployed(builder)
     if deployed.read_error:
-        return f"kubernetes/{name}-statefulset" not in builder.completed_steps
+        return step_ids.STATEFUL_SET.format(name) not in builder.completed_steps
     return _LIVE_KEY in builder.cache and deployed.get(name) is None
 
 

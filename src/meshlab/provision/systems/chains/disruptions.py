@@ -19,6 +19,7 @@ from meshlab.base.parsing.coercion import dig
 from meshlab.base.units import parse_kubernetes_quantity
 from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.platform.chain_names import get_pod_name
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.data_loss import format_consent
 from meshlab.provision.plan.declaration import Declaration, ReplicaGuard, ServiceOutage
 from meshlab.provision.plan.destruction import Destroys
@@ -164,7 +165,7 @@ def _refer_to_replica(name: str) -> dict[str, Any]:
 
 
 def _find_stateful_set(context: OperationContext, name: str) -> list[LiveResource]:
-    return find_existing_object(context, f"kubernetes/{name}-statefulset", _refer_to_replica(name))
+    return find_existing_object(context, step_ids.STATEFUL_SET.format(name), _refer_to_replica(name))
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from meshlab.live.chains import get_pinned_machine
 from meshlab.model import Topology, Workload
 from meshlab.model.chains.recovery import estimate_recovery
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.changes import is_joining
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
@@ -21,7 +22,9 @@ def describe_resyncs(plan: Plan, topology: Topology) -> list[str]:
         operation = ApplyManifest.from_step(step)
         machine = get_pinned_machine(operation.manifest["spec"]["template"]["spec"])
         # An EC2 instance has no inspection, so only its wait shows that it is new.
-        if not (is_joining(plan, machine) or plan.actions.get(f"omni/{machine}-joined") is Action.WAIT):
+        if not (
+            is_joining(plan, machine) or plan.actions.get(step_ids.OMNI_JOIN.format(machine)) is Action.WAIT
+        ):
             continue
         duration = estimate_recovery(topology, workload, operation.machine).describe_first_sync()
         warnings.append(
@@ -60,5 +63,5 @@ def _has_existing_control_plane(plan: Plan, topology: Topology) -> bool:
     return any(
         plan.actions.get(step) in (Action.UNCHANGED, Action.ADOPT, Action.CHANGE)
         for node in topology.control_plane
-        for step in (f"talos/{node.name}-config", f"omni/{node.name}-joined")
+        for step in (step_ids.TALOS_CONFIG.format(node.name), step_ids.OMNI_JOIN.format(node.name))
     )

@@ -26,6 +26,7 @@ from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
 from meshlab.model.profiles.deployment import SERVICE_LABEL
 from meshlab.provision.manifests import chain_files, chains
 from meshlab.provision.manifests.vault import Manifest
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.data_loss import PARTIAL_CHAIN_DATA, DataLoss, get_last_copy_name
 from meshlab.provision.plan.declaration import ReplicaGuard, ServiceOutage
@@ -290,7 +291,7 @@ def _plan_download(builder: PlanBuilder, change: ReplicaChange) -> tuple[Archive
     if deployed:
         is_new = not deployed.has_data
     else:
-        was_applied = f"kubernetes/{replica.name}-statefulset" in builder.completed_steps
+        was_applied = step_ids.STATEFUL_SET.format(replica.name) in builder.completed_steps
         is_new = not (was_applied or get_deployed(builder).read_error)
     if is_new and remote is not archives.OFFLINE and (mismatch := archive.find_mismatch(remote)):
         raise CannotPlan(mismatch)
@@ -354,7 +355,7 @@ def _add_apply_step(
             machine_is_down=change.changes_pod and change.is_absent,
         )
     return builder.add(
-        f"kubernetes/{replica.name}-statefulset",
+        step_ids.STATEFUL_SET.format(replica.name),
         operation,
         title=title,
         why="Runs one replica, pinned to the machine that has its data. A change reaches one Ready replica at a time.",

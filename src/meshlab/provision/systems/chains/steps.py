@@ -18,6 +18,7 @@ from meshlab.model.hardware.volume_layout import DATA_VOLUME
 from meshlab.model.platform.chain_service import EXTERNAL_SUFFIX
 from meshlab.model.profiles import CHAINS
 from meshlab.provision.manifests import chains
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.systems.chains import removal
 from meshlab.provision.systems.chains.budgets import add_budget_removals, add_budget_step
@@ -186,7 +187,7 @@ def _add_replica_steps(
             continue
         restarted = f"chains/{replica.name}"
         if not replica.files:
-            unmounted = f"kubernetes/{replica.name}-statefulset" if change.is_absent else restarted
+            unmounted = step_ids.STATEFUL_SET.format(replica.name) if change.is_absent else restarted
             removal.add_files_removal(builder, deployed, unmounted)
         wanted = {volume.name for volume in replica.volumes}
         dropped = [volume for volume in deployed.volumes if volume.name not in wanted]

@@ -118,7 +118,6 @@ def add_delete_step(builder: PlanBuilder, item: vault.Manifest, reason: str, *pr
         why=reason,
         duration=REMOVE_DURATION,
         needs=prerequisites,
-        system="kubernetes",
         intent="remove",
         natural_key=f"{kind} {path}",
     )
@@ -152,6 +151,5 @@ def add_kubernetes_removal(builder: PlanBuilder) -> None:
         title="Delete all LoadBalancer Services",
         why="Deletes their AWS load balancers, whose network interfaces would block deleting the VPC.",
         duration=REMOVE_DURATION,
-        system="kubernetes",
         intent="remove",
     )

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.live.errors import NoRouteError
 from meshlab.live.omni.machine_labels import CLUSTER_LABEL
+from meshlab.provision.plan import step_ids
 from meshlab.provision.systems.aws.instances import find_terminated_instances
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Reaction, StepFailed
@@ -131,7 +132,8 @@ def get_machine_uuid(context: OperationContext, join_step: str) -> str:
     MissingPrerequisiteError
         The machine has not joined.
     """
-    inspection = context.get_result(join_step.removesuffix("-joined") + "-inspected").read_as(MachineResult)
+    inspection_step = step_ids.OMNI_INSPECTION.format(step_ids.OMNI_JOIN.read_subject(join_step))
+    inspection = context.get_result(inspection_step).read_as(MachineResult)
     return inspection.uuid or context.require_result(join_step).read_as(MachineResult).uuid
 
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 from meshlab.live.talos.config_schema.minors import get_nearest_minor
 from meshlab.model import Machine, MeshlabError, State, Topology
 from meshlab.model.components import MachineGroup
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.machine_settings import PlannedNode
@@ -211,7 +212,7 @@ def add_join_token_steps(builder: PlanBuilder, *, media: bool = False) -> None:
 
 def _add_inspection(builder: PlanBuilder, machine: Machine, join_step: str) -> str:
     return builder.add(
-        f"omni/{machine.name}-inspected",
+        step_ids.OMNI_INSPECTION.format(machine.name),
         InspectMachine(
             address=machine.address,
             disks=build_disk_settings(builder, machine),
@@ -267,7 +268,7 @@ def _build_node_settings(builder: PlanBuilder, machine: Machine) -> PlannedNode:
 def _add_join_wait(builder: PlanBuilder, machine: Machine) -> str:
     launch_steps = (f"aws/{machine.name}",) if machine in builder.cloud_machines else ()
     return builder.add(
-        f"omni/{machine.name}-joined",
+        step_ids.OMNI_JOIN.format(machine.name),
         MachineJoined(
             address=machine.address,
             launched_by=list(launch_steps),
@@ -333,7 +334,6 @@ def add_omni_removal(builder: PlanBuilder) -> None:
         " but become unreadable if they are encrypted with Omni's key.",
         duration=RESET_DURATION,
         needs=prerequisites,
-        system="omni",
         intent="remove",
         natural_key=f"the cluster {builder.topology.name} in Omni",
         effects=tuple(
@@ -372,7 +372,6 @@ def add_omni_cleanup(builder: PlanBuilder) -> None:
         why="An interrupted bring-up may have left a valid join token.",
         duration=OMNI_CALL_DURATION,
         needs=prerequisites,
-        system="omni",
         intent="remove",
         natural_key="token name in Omni",
     )
@@ -384,6 +383,5 @@ def add_omni_cleanup(builder: PlanBuilder) -> None:
             why="Omni would otherwise list the instances as disconnected. Bare-metal machines stay registered.",
             duration=OMNI_CALL_DURATION,
             needs=prerequisites,
-            system="omni",
             intent="remove",
         )

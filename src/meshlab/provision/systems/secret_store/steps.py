@@ -39,6 +39,5 @@ def add_archive_step(builder: PlanBuilder) -> None:
         why="The destroyed cluster's secrets stay archived in the secret store; the next bring-up generates new ones.",
         duration=SECRET_STORE_DURATION,
         needs=builder.leaf_steps,
-        system="strongbox",
         intent="remove",
     )

@@ -2,6 +2,7 @@
 
 from meshlab.live.talos.config_schema.minors import UnknownTalos, explain_version_mismatch, get_minor
 from meshlab.model import Machine, State, Topology
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
@@ -121,7 +122,9 @@ def add_talos_steps(builder: PlanBuilder) -> None:
         MESH_STEP,
         WaitForMesh(
             machines={node.name: node.address for node in topology.machines},
-            configured_by={node.address: f"talos/{node.name}-config" for node in topology.machines},
+            configured_by={
+                node.address: step_ids.TALOS_CONFIG.format(node.name) for node in topology.machines
+            },
         ),
         title="Wait for the full KubeSpan mesh",
         why=f"Each node needs a WireGuard tunnel to every other node ({len(topology.machines) - 1} per node).",
@@ -136,8 +139,8 @@ def add_talos_steps(builder: PlanBuilder) -> None:
 def _add_volume_waits(builder: PlanBuilder) -> None:
     for machine in builder.topology.machines:
         if names := [volume.name for volume in build_disk_settings(builder, machine).user_volumes]:
-            prerequisites = (f"talos/{machine.name}-config",)
-            omni_prerequisites = (f"omni/{machine.name}-joined", "omni/talosconfig", "omni/running")
+            prerequisites = (step_ids.TALOS_CONFIG.format(machine.name),)
+            omni_prerequisites = (step_ids.OMNI_JOIN.format(machine.name), "omni/talosconfig", "omni/running")
             builder.add(
                 f"talos/{machine.name}-volumes",
                 VolumesReady(address=machine.address, volumes=names),
@@ -189,7 +192,7 @@ def _add_config_steps(builder: PlanBuilder, machine: Machine, credentials: str, 
         effects=() if in_cloud else (Effect(machine.name, after=State.BOOTING),),
     )
     return builder.add(
-        f"talos/{machine.name}-config",
+        step_ids.TALOS_CONFIG.format(machine.name),
         ApplyConfiguration(
             address=machine.address,
             launched_by=launch_steps,
@@ -233,14 +236,13 @@ def add_talos_removal(builder: PlanBuilder) -> None:
         return
     for machine in (node for node in on_premises if node.name not in builder.left_out):
         builder.add(
-            f"remove/talos/{machine.name}",
+            step_ids.TALOS_WIPE.format(machine.name),
             ResetMachine(address=machine.address),
             title=f"Wipe {machine.name} and reboot it into maintenance mode",
             why="Destroys STATE and EPHEMERAL: machine config, keys, images, logs and any etcd data. User volumes"
             " (blockchain data) are kept; `talosctl wipe disk` erases them.",
             duration=RESET_DURATION,
             needs=prerequisites,
-            system="talos",
             intent="remove",
             natural_key=f"{machine.address} accepts the cluster's client certificate",
             effects=(Effect(machine.name, during=State.BOOTING, after=State.DOWN),),

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.settings import setting
@@ -17,7 +18,6 @@ from meshlab.provision.systems.aws.calls import (
     AWS_CALL_DURATION,
     CLUSTER_TAG,
     OWNER_TAG,
-    REMOVE_PREFIX,
     AwsOperation,
     ignore_not_found,
     translate_aws_errors,
@@ -81,7 +81,7 @@ def add_unseal_access_removal(builder: PlanBuilder, *prerequisites: str) -> str:
             )
         removal = replace(
             step,
-            id=REMOVE_PREFIX + step.id,
+            id=step_ids.REMOVAL.format(step.id),
             title=title,
             why="Vault no longer uses KMS auto-unseal.",
             intent="remove",
