@@ -160,12 +160,13 @@ def render_cli_reference(command: Any = None, name: str = "meshlab") -> Iterator
     command = command or typer.main.get_command(app)
     yield f"### {name}"
     yield inspect.cleandoc(command.help or "")
+    yield command.epilog or ""
     context = command.context_class(command)
     visible_parameters = [parameter for parameter in command.params if "--json" not in parameter.opts]
     if rows := [_describe_parameter(parameter, context) for parameter in visible_parameters]:
         yield _render_table(("Argument or option", "Default", "Description"), rows)
-    for subcommand_name, subcommand in getattr(command, "commands", {}).items():
-        yield from render_cli_reference(subcommand, f"{name} {subcommand_name}")
+    for subcommand in command.list_commands(context) if hasattr(command, "commands") else ():
+        yield from render_cli_reference(command.commands[subcommand], f"{name} {subcommand}")
 
 
 def _describe_parameter(parameter: Any, context: Any) -> tuple[str, str, str]:

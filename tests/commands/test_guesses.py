@@ -79,7 +79,7 @@ def test_every_suggestion_exists() -> None:
     owners += (package.reference()["ethereum"],)
     functions = (package.Cluster.simulate, package.Cluster.check, fail)
     arguments = (signature(function).parameters for function in functions)
-    known = set().union(*map(dir, owners), *arguments, *cli.COMMANDS.values(), *cli.GROUPS.values(), ["json"])
+    known = set().union(*map(dir, owners), *arguments, *cli.COMMANDS.values(), ["json"])
     assert {answer.partition("(")[0] for answer in GUESSES_BY_ANSWER} <= known
 
 

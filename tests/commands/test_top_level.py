@@ -8,12 +8,15 @@ import subprocess
 import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
+from typing import Any
 
 import pytest
+import typer
 from command_line import CliResult
 
 import meshlab as package
-from meshlab.commands.cli import COMMANDS, GROUPS
+from meshlab.commands.cli import COMMANDS, app
+from meshlab.commands.similar import SIMILAR_COMMANDS
 
 PROGRAM = Path(sys.executable).parent / "meshlab"
 
@@ -44,13 +47,24 @@ def test_short_help_flag_matches_long(meshlab: Callable[..., CliResult], command
 
 def test_help_groups_commands_by_section(meshlab: Callable[..., CliResult]) -> None:
     lines = meshlab("--help").stdout.splitlines()
-    headings = {line.split()[1]: number for number, line in enumerate(lines) if line.startswith("╭─")}
-    assert [*headings] == ["Options", *COMMANDS]
+    headings = {line.strip("╭─╮ "): number for number, line in enumerate(lines) if line.startswith("╭─")}
+    assert [*headings] == ["Options", "Start", "Capacity planning", "Bring-up", "Post-mortems"]
     for section, commands in COMMANDS.items():
         below = lines[headings[section] :]
         panel = below[: next(i for i, line in enumerate(below) if line.startswith("╰"))]
         listed = [line.split()[1] for line in panel[1:] if line[2:3].strip()]
-        assert listed == [*commands, *GROUPS.get(section, ())]
+        assert listed == [*commands]
+
+
+def test_similar_commands_name_each_other(meshlab: Callable[..., CliResult]) -> None:
+    root = typer.main.get_command(app)
+    for purposes in SIMILAR_COMMANDS:
+        for name in purposes:
+            command: Any = root
+            for word in name.split():
+                command = command.commands[word]
+            assert all(f"`meshlab {other}`" in command.epilog for other in purposes if other != name)
+    assert "Use meshlab headroom to count" in " ".join(meshlab("capacity", "--help").stdout.split())
 
 
 def test_bash_completion() -> None:

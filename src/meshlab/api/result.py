@@ -67,7 +67,7 @@ _STYLE_BY_MARK = {
     "✖": "font-weight:700;background:#d55e0033",
     "◆": "font-weight:700",
 }
-"""A cell can start with a mark: good, caution, bad, or merely different. The colours suit light and dark themes."""
+"""A cell can start with a mark: good, a warning, bad, or merely different. The colours suit light and dark themes."""
 
 
 def as_warnings(notes: Iterable[str]) -> list[WarningNote]:
@@ -222,7 +222,7 @@ class Result(ABC):
             if paragraphs is not None:
                 table = paragraphs[:row_count]
             elif row_count:
-                table = [_format_table(cells.head(row_count))]
+                table = [format_text_table(cells.head(row_count))]
             above = min(note_count, len(leading_notes))
             lines = [title, *notes[:above], *table, *notes[above:note_count]]
             pointers = []
@@ -356,8 +356,6 @@ def render_table(frame: pd.DataFrame) -> str:
     if not len(frame):
         return ""
     headings, rows = _tabulate_cells(_drop_empty_columns(_format_frame(frame.head(MAX_HTML_ROWS))))
-    if frame.index.names == [None]:
-        headings[0] = ""
 
     def make_cell(heading: str, text: str) -> Cell | str:
         if heading in _MESSAGE_COLUMNS:
@@ -393,6 +391,8 @@ def tabulate_frame(frame: pd.DataFrame) -> tuple[list[str], list[list[str]]]:
 def _tabulate_cells(cells: pd.DataFrame) -> tuple[list[str], list[list[str]]]:
     flat = cells.reset_index(allow_duplicates=True)
     headings = [str(name).replace("_", " ") for name in flat.columns]
+    if cells.index.names == [None]:
+        headings[0] = ""
     return headings, [[str(cell) for cell in row] for row in flat.itertuples(index=False)]
 
 
@@ -435,12 +435,9 @@ def fits_repr(text: str) -> bool:
     return len(text) <= MAX_REPR_LENGTH and count_screen_lines(text) <= SCREEN_LINES
 
 
-def _format_table(cells: pd.DataFrame) -> str:
-    """Format a frame of text as pandas does, or with wrapped cells if that is wider than the screen."""
-    text: str = cells.to_string()
-    if len(cells.columns) and max(map(len, text.splitlines())) <= SCREEN_WIDTH:
-        return text
-    headings, rows = tabulate_frame(cells)
+def format_text_table(frame: pd.DataFrame) -> str:
+    """Format a frame as the commands do, within the width of one screen."""
+    headings, rows = tabulate_frame(frame)
     rows = [[shorten(cell, MAX_TEXT_LENGTH) for cell in row] for row in rows]
     return text_table("", headings, rows, SCREEN_WIDTH)
 

@@ -4,7 +4,6 @@ Exit codes: 0 success; 1 a check failed; 2 invalid input; 3 a live system failed
 """
 
 import io
-import json
 import os
 import platform
 import sys
@@ -16,104 +15,113 @@ from typing import Annotated, Any
 import typer
 
 from meshlab import __version__
-from meshlab.base.environment.extras import to_missing_extra_error
-from meshlab.base.errors import MeshlabError
 from meshlab.base.messages.call_log import enable_call_log
 from meshlab.base.parsing import LIMITS_ENV_VAR, Limits
-from meshlab.commands import check, ctrl_c, design, getting_started, init, simulate, snapshot
-from meshlab.commands import emulate as emulation
-from meshlab.commands.bringup import credentials as credential_commands
-from meshlab.commands.bringup import doctor, drift, export, journals, media, pause, state
-from meshlab.commands.bringup import plans as plan_commands
-from meshlab.commands.bringup import status as cluster_status
+from meshlab.commands import check, ctrl_c, design, emulate, getting_started, init, simulate, snapshot
+from meshlab.commands.bringup import (
+    credentials,
+    doctor,
+    drift,
+    export,
+    journals,
+    media,
+    pause,
+    plans,
+    state,
+    status,
+)
 from meshlab.commands.capacity import availability, cost, explore, forecast, latency, report, savings
 from meshlab.commands.helptext import Command, Group
-from meshlab.commands.incidents import advising, injecting, watching
-from meshlab.commands.incidents import evidence as evidence_commands
+from meshlab.commands.incidents import advising, evidence, watching
 from meshlab.commands.incidents import group as incidents
-from meshlab.commands.output import print_error, print_notice
+from meshlab.commands.output import print_error, print_json, print_notice
+from meshlab.commands.similar import describe_similar
 from meshlab.commands.system_errors import to_user_error
 from meshlab.commands.validation import calibration, validation
 
-app = typer.Typer(
-    name="meshlab",
-    cls=Group,
-    no_args_is_help=True,
-    pretty_exceptions_enable=False,
-    rich_markup_mode="markdown",
-    context_settings={"help_option_names": ["-h", "--help"]},
-)
-COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
+COMMANDS: dict[str, dict[str, Callable[..., None] | typer.Typer]] = {
     "Start": {
         "init": init.init,
         "lab": getting_started.lab,
         "demo": getting_started.demo,
+        "import": design.import_,
+        "show": design.show,
     },
-    "Core": {
+    "Capacity planning": {
+        "explore": explore.explore,
         "capacity": forecast.capacity,
         "availability": availability.availability,
         "fail": simulate.fail,
         "simulate": simulate.simulate,
         "check": check.check,
-        "plan": plan_commands.plan,
-        "status": cluster_status.status,
-        "triage": evidence_commands.triage,
-    },
-    "Design": {
-        "import": design.import_,
-        "show": design.show,
         "review": design.review,
-    },
-    "Capacity": {
         "latency": latency.latency,
         "cost": cost.cost,
         "report": report.report,
+        "headroom": savings.headroom,
+        "rightsize": savings.rightsize,
+        "calibrate": calibration.calibrate,
+        "validate": validation.validate,
     },
     "Bring-up": {
+        "plan": plans.plan,
+        "apply": plans.apply,
+        "export": export.export,
+        "status": status.status,
+        "emulate": emulate.app,
         "doctor": doctor.doctor,
-        "apply": plan_commands.apply,
-        "pause": pause.pause,
         "drift": drift.drift,
-        "destroy": plan_commands.destroy,
+        "pause": pause.pause,
+        "destroy": plans.destroy,
+        "media": media.media,
+        "credentials": credentials.credentials,
+        "backup": credentials.backup,
+        "restore": credentials.restore,
+        "share": state.share,
+        "journal": journals.journal,
     },
-    "Incident": {
+    "Post-mortems": {
+        "triage": evidence.triage,
+        "incident": incidents.app,
+        "advise": advising.advise,
         "snapshot": snapshot.snapshot,
         "diff": snapshot.diff,
         "observe": watching.observe,
     },
-    "Operations": {
-        "media": media.media,
-        "credentials": credential_commands.credentials,
-        "backup": credential_commands.backup,
-        "restore": credential_commands.restore,
-        "share": state.share,
-        "journal": journals.journal,
-    },
-    "Specialist": {
-        "rightsize": savings.rightsize,
-        "headroom": savings.headroom,
-        "explore": explore.explore,
-        "export": export.export,
-        "advise": advising.advise,
-        "validate": validation.validate,
-        "calibrate": calibration.calibrate,
-    },
 }
-"""The commands by help section, in the order of `--help`. "Core" has the counterparts of docs/core.md's calls."""
-GROUPS = {"Incident": {"incident": incidents.app}, "Bring-up": {"emulate": emulation.app}}
-"""The command groups, which are listed last in their help sections."""
+"""The commands and groups by job, in the order of `--help`: the main ones first."""
 PASS_THROUGH_SETTINGS = {"allow_extra_args": True, "ignore_unknown_options": True}
 """Click settings with which `lab` forwards unknown options to JupyterLab."""
+_INTERRUPTED = 130
+"""The exit code after Ctrl-C, which Typer also returns."""
+
+
+class RootGroup(Group):
+    """Lists the commands in the order of `COMMANDS`. Typer would put the groups last."""
+
+    def list_commands(self, ctx: Any) -> list[str]:
+        return [name for commands in COMMANDS.values() for name in commands if name in self.commands]
+
+
+app = typer.Typer(
+    name="meshlab",
+    cls=RootGroup,
+    no_args_is_help=True,
+    pretty_exceptions_enable=False,
+    rich_markup_mode="markdown",
+    context_settings={"help_option_names": ["-h", "--help"]},
+)
 for section, commands in COMMANDS.items():
-    for name, group in GROUPS.get(section, {}).items():
-        app.add_typer(group, name=name, rich_help_panel=section)
     for name, command in commands.items():
-        settings = PASS_THROUGH_SETTINGS if name == "lab" else None
-        app.command(name, rich_help_panel=section, context_settings=settings)(command)
-emulation.app.command()(injecting.inject)
-for group in (app, incidents.app, emulation.app):
+        if isinstance(command, typer.Typer):
+            app.add_typer(command, name=name, rich_help_panel=section)
+        else:
+            settings = PASS_THROUGH_SETTINGS if name == "lab" else None
+            app.command(name, rich_help_panel=section, context_settings=settings)(command)
+for prefix, group in {"": app, "incident ": incidents.app, "emulate ": emulate.app}.items():
     for registered in group.registered_commands:
         registered.cls = Command
+        registered.epilog = describe_similar(f"{prefix}{registered.name}")
 
 
 def _print_version(requested: bool) -> None:
@@ -146,7 +154,7 @@ def meshlab(
     """Plan, bring up and diagnose a Talos Kubernetes cluster that runs Solana, Ethereum and Tron nodes.
 
     Start with `meshlab init my-cluster --from hardened`, and open its notebooks with `meshlab lab`.
-    Or ask the bundled design a question: `meshlab fail hardened worker-2`.
+    Or ask the bundled design a question: `meshlab fail hardened worker-2`. Each job lists its main commands first.
     """
     if debug:
         enable_call_log()
@@ -178,37 +186,27 @@ def main() -> None:
     ctrl_c.install()
     _use_utf8_when_redirected()
     try:
-        status = _build_root_command(*sys.argv[1:2])(standalone_mode=False)
-        if status == 130:  # Typer's exit status after Ctrl-C
-            print_notice("interrupted")
-        sys.exit(status if isinstance(status, int) else 0)
-    except MeshlabError as error:
-        print_error(error)
-        sys.exit(error.exit_code)
-    except ModuleNotFoundError as error:
-        missing_extra = to_missing_extra_error(error)
-        print_error(missing_extra)
-        sys.exit(missing_extra.exit_code)
+        code = _build_root_command(*sys.argv[1:2])(standalone_mode=False)
     except KeyboardInterrupt, typer.Abort:
-        print_notice("interrupted")
-        sys.exit(130)
+        code = _INTERRUPTED
     except Exception as error:
-        code, show = getattr(error, "exit_code", None), getattr(error, "show", None)
-        user_error = to_user_error(error)
-        if user_error is not None:
-            print_error(user_error)
-            sys.exit(user_error.exit_code)
-        if code is None or show is None:
-            raise
-        show()
-        if "--json" in sys.argv:
-            format_message = getattr(error, "format_message", None)
-            print(
-                json.dumps(
-                    {"error": format_message() if format_message else str(error), "exit_code": code}, indent=2
-                )
-            )
-        sys.exit(code)
+        code = _report_error(error)
+    if code == _INTERRUPTED:
+        print_notice("interrupted")
+    sys.exit(code if isinstance(code, int) else 0)
+
+
+def _report_error(error: Any) -> int:
+    """Print an error that the user can act on, and return its exit code. Any other is a bug, and is raised again."""
+    if user_error := to_user_error(error):
+        print_error(user_error)
+        return user_error.exit_code
+    if not hasattr(error, "format_message"):  # Typer does not export the classes of its usage errors.
+        raise error
+    error.show()
+    if "--json" in sys.argv:
+        print_json({"error": error.format_message(), "exit_code": error.exit_code})
+    return int(error.exit_code)
 
 
 if __name__ == "__main__":

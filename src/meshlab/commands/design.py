@@ -10,6 +10,7 @@ import typer
 
 from meshlab.base.errors import CheckFailed, InputError
 from meshlab.base.messages.sanitize import format_count, join_truncated
+from meshlab.base.units import UNITS, humanize_bytes, humanize_duration
 from meshlab.commands.output import (
     Json,
     Sources,
@@ -27,7 +28,6 @@ from meshlab.commands.output import (
 )
 from meshlab.commands.screen import format_result, format_screen
 from meshlab.commands.spec_output import format_spec, write_spec
-from meshlab.model.resolved_design import resolve
 from meshlab.views.terminal import SCREEN_LINES
 
 if TYPE_CHECKING:
@@ -127,7 +127,7 @@ def _count_components(topology: Topology) -> str:
 
 def _format_overview(topology: Topology) -> str:
     """Describe the machines and what runs on them."""
-    from meshlab.base.units import humanize_bytes
+    from meshlab.model.resolved_design import resolve
 
     rows = [
         [
@@ -185,13 +185,11 @@ def _export_topology(topology: Topology, output_format: str, as_json: bool, sour
 
 
 def _format_reliability(component: Any) -> str:
-    """Format failures per year and the mean repair time. The rate is per second; a year has 31,557,600."""
-    from meshlab.base.units import humanize_duration
-
+    """Format failures per year and the mean repair time. The rate is per second."""
     reliability = component.reliability
     if reliability is None:
         return ""
-    return f"{reliability.rate * 31557600:.3g}/y, {humanize_duration(reliability.repair.mean)}"
+    return f"{reliability.rate * UNITS['duration']['y']:.3g}/y, {humanize_duration(reliability.repair.mean)}"
 
 
 def import_(
@@ -220,7 +218,7 @@ def import_(
             "--target", help="with --live: `live` or a target file (if missing, created from the talosconfig)"
         ),
     ] = "live",
-    said: Annotated[
+    box_options: Annotated[
         list[str] | None,
         typer.Option(
             "--as",
@@ -248,7 +246,7 @@ def import_(
     ensure_writable(output)
     if not designs and live is None:
         raise InputError.single("import", "no input given", "specify files or --live TALOSCONFIG")
-    box_kinds = dict(_parse_box_kind(entry) for entry in said or ())
+    box_kinds = dict(_parse_box_kind(entry) for entry in box_options or ())
     live_cluster, live_target = _query_running_cluster(live, target) if live else (None, None)
     live_specs = live_cluster.partial_specs if live_cluster else ()
     with show_activity("importing"):

@@ -1,5 +1,6 @@
 """The `emulate` command group: start, inspect and stop the emulated cluster, and inject faults into it."""
 
+from collections.abc import Callable
 from contextlib import suppress
 from contextvars import ContextVar
 from enum import StrEnum
@@ -12,6 +13,7 @@ from meshlab.base.errors import InputError
 from meshlab.base.messages.sanitize import format_count
 from meshlab.base.units import UnitError, parse_with_unit
 from meshlab.commands.helptext import Group
+from meshlab.commands.incidents.injecting import inject
 from meshlab.commands.output import Json, Verbose, print_notice, print_result
 from meshlab.commands.screen import format_screen
 from meshlab.views.terminal import SCREEN_LINES
@@ -54,7 +56,6 @@ def _find_state_directory(name: str | None = None) -> Path:
     return select(name or _selected_emulator.get())
 
 
-@app.command()
 def up(
     spec: Annotated[
         Path | None, typer.Argument(metavar="SPEC", help="spec file (default: the reference cluster)")
@@ -67,7 +68,7 @@ def up(
     omni: Annotated[
         bool, typer.Option("--omni", help="boot bare metal from Omni media and provision through Omni")
     ] = False,
-    weather: Annotated[
+    api_fault_seed: Annotated[
         int | None,
         typer.Option("--api-faults", metavar="SEED", help="throttle, fail or drop random API calls"),
     ] = None,
@@ -90,7 +91,7 @@ def up(
         progress=print_notice,
         reach="public" if public else "private",
         mode="omni" if omni else "direct",
-        api_fault_seed=weather,
+        api_fault_seed=api_fault_seed,
         install_cni=cni,
     )
     if cluster:
@@ -102,7 +103,6 @@ def up(
     print_result({"up": True, **status(target.directory)}, as_json, message)
 
 
-@app.command()
 def status(as_json: Json = False, which: EmulatorName = None, verbose: Verbose = False) -> None:
     """List the emulated machines and active faults. Example: `meshlab emulate status`"""
     from meshlab.emulate.control import EmulatorNotRunningError
@@ -166,7 +166,6 @@ def _format_program(program: dict[str, str]) -> str:
     return f"{text}; warning: {program['concern']}" if program["concern"] else text
 
 
-@app.command()
 def etcd(
     build: Annotated[
         bool, typer.Option("--build", help="first build and cache a current etcd; requires Go")
@@ -185,7 +184,6 @@ def etcd(
     print_result(binary, as_json, _format_program(binary))
 
 
-@app.command()
 def down(as_json: Json = False, which: EmulatorName = None) -> None:
     """Stop the emulator and delete all its data, even after a crash. Example: `meshlab emulate down`"""
     from meshlab.emulate.lifecycle import down as stop_emulator
@@ -198,7 +196,6 @@ def down(as_json: Json = False, which: EmulatorName = None) -> None:
     )
 
 
-@app.command()
 def kill(place: FaultTarget, machine: OnMachine = None, as_json: Json = False) -> None:
     """Power off a machine, zone or site abruptly, or crash a program. Example: `meshlab emulate kill master-1`
 
@@ -208,21 +205,11 @@ def kill(place: FaultTarget, machine: OnMachine = None, as_json: Json = False) -
     _inject_fault({"fault": "fail", "component": place, "machine": machine}, as_json)
 
 
-@app.command()
 def restart(what: Process, machine: OnMachine = None, as_json: Json = False) -> None:
     """Reboot a machine, or restart one process. Example: `meshlab emulate restart master-1`"""
     _inject_fault({"fault": "restart", "component": what, "machine": machine}, as_json)
 
 
-@app.command("no-capacity")
-def no_capacity(
-    zone: Annotated[str, typer.Argument(help="an availability zone")], as_json: Json = False
-) -> None:
-    """Make EC2 launches in a zone fail until healed. Example: `meshlab emulate no-capacity us-east-1b`"""
-    _inject_fault({"fault": "no-capacity", "component": zone}, as_json)
-
-
-@app.command("api-faults")
 def api_faults(
     seed: Annotated[int | None, typer.Argument(help="random seed; omit it to turn the faults off")] = None,
     as_json: Json = False,
@@ -231,7 +218,6 @@ def api_faults(
     _inject_fault({"fault": "weather", "seed": seed}, as_json)
 
 
-@app.command()
 def skew(
     machine: Machine,
     seconds: Annotated[float, typer.Option("--seconds", help="clock offset; negative means behind")] = 90.0,
@@ -241,33 +227,11 @@ def skew(
     _inject_fault({"fault": "skew", "component": machine, "seconds": seconds}, as_json)
 
 
-@app.command("lose-disk")
-def lose_disk(machine: Machine, as_json: Json = False) -> None:
-    """Erase the data of all pods on a machine. Example: `meshlab emulate lose-disk worker-2`"""
-    _inject_fault({"fault": "lose-disk", "component": machine}, as_json)
-
-
-@app.command("pull-disk")
-def pull_disk(machine: Annotated[str, typer.Argument(help="a worker")], as_json: Json = False) -> None:
-    """Remove a data disk and its data; `heal` adds an empty one. Example: `meshlab emulate pull-disk worker-2`"""
-    _inject_fault({"fault": "pull-disk", "component": machine}, as_json)
-
-
-@app.command()
-def fill(
-    group: Annotated[str, typer.Argument(help="name of the etcd cluster in the spec")], as_json: Json = False
-) -> None:
-    """Raise etcd's NOSPACE alarm until healed or disarmed. Example: `meshlab emulate fill etcd`"""
-    _inject_fault({"fault": "fill", "component": group}, as_json)
-
-
-@app.command()
 def pause(what: Process, machine: OnMachine = None, as_json: Json = False) -> None:
     """Freeze a machine or one process until healed. Example: `meshlab emulate pause master-1`"""
     _inject_fault({"fault": "pause", "component": what, "machine": machine}, as_json)
 
 
-@app.command()
 def throttle(
     component: Annotated[str, typer.Argument(help="etcd, vault or a blockchain workload")],
     machine: Annotated[str, typer.Argument(help="the machine it runs on")],
@@ -275,18 +239,6 @@ def throttle(
 ) -> None:
     """Limit a process to 2 ms of CPU per 100 ms. Example: `meshlab emulate throttle etcd master-1`"""
     _inject_fault({"fault": "throttle", "component": component, "machine": machine}, as_json)
-
-
-@app.command("stall-disk")
-def stall_disk(machine: ControlPlaneNode, as_json: Json = False) -> None:
-    """Stall etcd's fsync calls on a node; requires strace. Example: `meshlab emulate stall-disk master-1`"""
-    _inject_fault({"fault": "stall-disk", "component": machine}, as_json)
-
-
-@app.command("fill-disk")
-def fill_disk(machine: ControlPlaneNode, as_json: Json = False) -> None:
-    """Give etcd disk-full errors on a node; requires strace. Example: `meshlab emulate fill-disk master-1`"""
-    _inject_fault({"fault": "fill-disk", "component": machine}, as_json)
 
 
 class EtcdMemberFault(StrEnum):
@@ -306,9 +258,8 @@ class EtcdMemberFault(StrEnum):
     UNSTARTED_VOTER = "ghost"
 
 
-@app.command()
 def member(
-    harm: Annotated[
+    fault: Annotated[
         EtcdMemberFault,
         typer.Argument(
             metavar="FAULT",
@@ -323,46 +274,9 @@ def member(
     as_json: Json = False,
 ) -> None:
     """Break an etcd member until healed. Example: `meshlab emulate member remove master-2`"""
-    _inject_fault({"fault": harm.value, "component": machine}, as_json)
+    _inject_fault({"fault": fault.value, "component": machine}, as_json)
 
 
-@app.command("delete-node")
-def delete_node(machine: Machine, as_json: Json = False) -> None:
-    """Delete the Node object of a running machine. Example: `meshlab emulate delete-node worker-1`"""
-    _inject_fault({"fault": "delete-node", "component": machine}, as_json)
-
-
-@app.command()
-def unlink(machine: Machine, as_json: Json = False) -> None:
-    """Cut only a machine's SideroLink tunnel to Omni. Example: `meshlab emulate unlink worker-1`"""
-    _inject_fault({"fault": "unlink", "component": machine}, as_json)
-
-
-@app.command()
-def hide_metrics(machine: ControlPlaneNode, as_json: Json = False) -> None:
-    """Block only etcd's metrics port (2381). Example: `meshlab emulate hide-metrics master-1`"""
-    _inject_fault({"fault": "hide-metrics", "component": machine}, as_json)
-
-
-@app.command()
-def cordon(machine: Machine, as_json: Json = False) -> None:
-    """Cordon a node and delete the pods pinned to it. Example: `meshlab emulate cordon worker-3`"""
-    _inject_fault({"fault": "cordon", "component": machine}, as_json)
-
-
-@app.command()
-def restrict(machine: Machine, as_json: Json = False) -> None:
-    """Delete a node's pod and make Pod Security reject the new one. Example: `meshlab emulate restrict worker-1`"""
-    _inject_fault({"fault": "restrict", "component": machine}, as_json)
-
-
-@app.command()
-def halt(chain: Annotated[str, typer.Argument(help="a blockchain workload")], as_json: Json = False) -> None:
-    """Stop block production on a blockchain network. Example: `meshlab emulate halt solana`"""
-    _inject_fault({"fault": "halt", "component": chain}, as_json)
-
-
-@app.command("inject-log")
 def inject_log(
     word: Annotated[
         str, typer.Argument(metavar="FAULT", help="symptom to log: oom-kill, dns …; see docs/faults.md")
@@ -374,7 +288,6 @@ def inject_log(
     _inject_fault({"fault": "say", "component": machine, "word": word}, as_json)
 
 
-@app.command()
 def seal(as_json: Json = False, target: StateTarget = "embedded") -> None:
     """Seal the active Vault pod; `meshlab apply` unseals it. Example: `meshlab emulate seal`"""
     from meshlab.commands.bringup.operator_faults import seal_vault
@@ -383,7 +296,6 @@ def seal(as_json: Json = False, target: StateTarget = "embedded") -> None:
     print_result({"pod": pod}, as_json, f"{pod} is sealed")
 
 
-@app.command("remove-peer")
 def remove_peer(machine: ControlPlaneNode, as_json: Json = False, target: StateTarget = "embedded") -> None:
     """Remove a running Vault pod from its Raft cluster. Example: `meshlab emulate remove-peer master-2`"""
     from meshlab.commands.bringup.operator_faults import remove_vault_peer
@@ -392,7 +304,6 @@ def remove_peer(machine: ControlPlaneNode, as_json: Json = False, target: StateT
     _inject_fault({"fault": "remove-peer", "component": machine}, as_json)
 
 
-@app.command()
 def stop(machine: ControlPlaneNode, as_json: Json = False) -> None:
     """Stop an instance through the emulated EC2 API. Example: `meshlab emulate stop master-2`"""
     from meshlab.commands.bringup.operator_faults import stop_instance
@@ -403,7 +314,6 @@ def stop(machine: ControlPlaneNode, as_json: Json = False) -> None:
     )
 
 
-@app.command()
 def partition(
     a: LinkEnd,
     b: LinkEnd,
@@ -416,13 +326,11 @@ def partition(
     _inject_fault({"fault": "partition", "a": a, "b": b, "direction": direction}, as_json)
 
 
-@app.command("mtu-blackhole")
 def mtu_blackhole(a: LinkEnd, b: LinkEnd, as_json: Json = False) -> None:
     """Drop only large packets between A and B. Example: `meshlab emulate mtu-blackhole us-east-1 dc-1`"""
     _inject_fault({"fault": "narrow", "a": a, "b": b}, as_json)
 
 
-@app.command()
 def delay(
     a: LinkEnd,
     b: LinkEnd,
@@ -441,7 +349,6 @@ def delay(
     _inject_fault({"fault": "degrade", "a": a, "b": b, "latency": latency_s, "loss": loss_fraction}, as_json)
 
 
-@app.command()
 def heal(
     place: Annotated[
         str | None, typer.Argument(metavar="NAME", help="the component to heal (default: all)")
@@ -467,7 +374,6 @@ def _inject_fault(body: dict[str, Any], as_json: bool) -> None:
     print_result(response, as_json, response["text"])
 
 
-@app.command()
 def kubeconfig(
     output: Annotated[Path, typer.Option("--output", "-o", help="file to write, mode 0600")] = Path(
         "kubeconfig"
@@ -498,3 +404,66 @@ def kubeconfig(
         as_json,
         f"wrote {output}: kubectl --kubeconfig {output} get nodes",
     )
+
+
+def _build_fault(fault: str, argument: Any, summary: str, example: str) -> Callable[..., None]:
+    """Return the command of a fault whose only `argument` is a component."""
+
+    def command(component: Annotated[str, argument], as_json: Json = False) -> None:
+        _inject_fault({"fault": fault, "component": component}, as_json)
+
+    command.__doc__ = f"{summary}. Example: `meshlab emulate {fault} {example}`"
+    return command
+
+
+_MACHINE = typer.Argument(metavar="MACHINE", help="a machine")
+_WORKER = typer.Argument(metavar="MACHINE", help="a worker")
+_NODE = typer.Argument(metavar="MACHINE", help="a control-plane node")
+_ZONE = typer.Argument(metavar="ZONE", help="an availability zone")
+_CHAIN = typer.Argument(metavar="CHAIN", help="a blockchain workload")
+_ETCD = typer.Argument(metavar="GROUP", help="name of the etcd cluster in the spec")
+
+COMMANDS: dict[str, dict[str, Callable[..., None] | tuple[Any, str, str]]] = {
+    "The emulator": {"up": up, "status": status, "down": down, "kubeconfig": kubeconfig, "etcd": etcd},
+    "Main faults": {
+        "kill": kill,
+        "restart": restart,
+        "partition": partition,
+        "delay": delay,
+        "inject": inject,
+        "heal": heal,
+    },
+    "Faults of machines and nodes": {
+        "stop": stop,
+        "pause": pause,
+        "throttle": throttle,
+        "skew": skew,
+        "lose-disk": (_MACHINE, "Erase the data of all pods on a machine", "worker-2"),
+        "pull-disk": (_WORKER, "Remove a data disk and its data; `heal` adds an empty one", "worker-2"),
+        "cordon": (_MACHINE, "Cordon a node and delete the pods pinned to it", "worker-3"),
+        "restrict": (_MACHINE, "Delete a node's pod and make Pod Security reject the new one", "worker-1"),
+        "delete-node": (_MACHINE, "Delete the Node object of a running machine", "worker-1"),
+        "inject-log": inject_log,
+    },
+    "Faults of etcd and Vault": {
+        "member": member,
+        "fill": (_ETCD, "Raise etcd's NOSPACE alarm until healed or disarmed", "etcd"),
+        "fill-disk": (_NODE, "Give etcd disk-full errors on a node; requires strace", "master-1"),
+        "stall-disk": (_NODE, "Stall etcd's fsync calls on a node; requires strace", "master-1"),
+        "hide-metrics": (_NODE, "Block only etcd's metrics port (2381)", "master-1"),
+        "seal": seal,
+        "remove-peer": remove_peer,
+    },
+    "Faults outside the cluster": {
+        "halt": (_CHAIN, "Stop block production on a blockchain network", "solana"),
+        "mtu-blackhole": mtu_blackhole,
+        "unlink": (_MACHINE, "Cut only a machine's SideroLink tunnel to Omni", "worker-1"),
+        "no-capacity": (_ZONE, "Make EC2 launches in a zone fail until healed", "us-east-1b"),
+        "api-faults": api_faults,
+    },
+}
+"""The subcommands by help section. A tuple has the last three arguments of `_build_fault`."""
+for section, commands in COMMANDS.items():
+    for name, entry in commands.items():
+        command = _build_fault(name, *entry) if isinstance(entry, tuple) else entry
+        app.command(name, rich_help_panel=section)(command)

@@ -25,7 +25,6 @@ from meshlab.commands.snapshot import (
     describe_failed_reads,
     parse_timeout,
 )
-from meshlab.model.resolved_design import resolve
 
 if TYPE_CHECKING:
     from meshlab.api.live.discovery import DiscoveredCluster
@@ -131,6 +130,7 @@ def _discover(
 def format_summary(project: Project, verbose: bool = False) -> str:
     """Summarize the files written, the scenarios skipped and the values assumed."""
     from meshlab.live.target_lookup import TARGET_FILE
+    from meshlab.model.resolved_design import resolve
 
     cluster = project.topology
     lines = [

@@ -90,6 +90,11 @@ def progress_bar(label: str) -> Iterator[Progress]:
         yield update
 
 
+def print_json(document: Any) -> None:
+    """Print the document that ``--json`` asks for."""
+    print(json.dumps(document, indent=2))
+
+
 def print_result(document: Any, as_json: bool, text: str) -> None:
     """Print `document` as JSON, or `text` formatted for the terminal."""
     print(json.dumps(document, indent=2) if as_json else format_for_terminal(text))

@@ -38,7 +38,7 @@ def fail(
 ) -> None:
     """Show what still works while components are down. Example: `meshlab fail hardened worker-2`
 
-    This is the state after the cluster has settled. `meshlab simulate` gives the downtime until then.
+    This is the state after the cluster has settled.
     """
     from meshlab.api.analysis.failures import SteadyState, resolve_failure_targets
 

@@ -3,6 +3,7 @@
 import errno
 import os
 
+from meshlab.base.environment.extras import to_missing_extra_error
 from meshlab.base.errors import InputError, MeshlabError
 
 _FILESYSTEM_ERRNOS = {
@@ -22,6 +23,10 @@ _FILESYSTEM_ERRNOS = {
 
 def to_user_error(error: BaseException) -> MeshlabError | None:
     """Return an error that the user can act on, or None if the failure is a bug in meshlab."""
+    if isinstance(error, MeshlabError):
+        return error
+    if isinstance(error, ModuleNotFoundError):
+        return to_missing_extra_error(error)
     if isinstance(error, OSError) and error.errno in _FILESYSTEM_ERRNOS:
         path = os.fsdecode(error.filename) if isinstance(error.filename, (str, bytes)) else "a file"
         reason = (error.strerror or str(error)).lower()

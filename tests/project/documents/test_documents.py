@@ -15,7 +15,6 @@ import pytest
 from command_tree import get_option_defaults, get_root_command, list_commands, parse
 
 from meshlab import load
-from meshlab.commands.cli import GROUPS
 from meshlab.commands.incidents.group import DEFAULT_COMMAND
 from meshlab.live.target import Target, TargetTimeouts
 from support.doc_runner import (
@@ -173,7 +172,7 @@ def test_inline_commands_exist() -> None:
         name = next(
             (n for n in (" ".join(words[1:3]), words[1], f"{words[1]} {DEFAULT_COMMAND}") if n in known), ""
         )
-        group = len(words) == 2 and any(words[1] in groups for groups in GROUPS.values())
+        group = len(words) == 2 and words[1] in get_root_command().commands and not name
         flags = {word for word in words[2:] if re.match(r"--?[a-z]", word)}
         if not group and (not name or flags - set(get_option_defaults(known[name])) - global_options):
             invalid.append(f"{document}: {code}")

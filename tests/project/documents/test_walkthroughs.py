@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 import meshlab
-from meshlab.commands import cli
 from support.doc_runner import run_command
 from support.doc_snippets import ROOT, ShellCommand, assert_matches, find_blocks, split_commands
 
@@ -94,4 +93,3 @@ def test_every_entry_point_leads_with_the_same_core() -> None:
         assert f".{name}(" in examples
         assert f"`{name}`" in readme
         assert f"{name}`" in meshlab.Cluster.__doc__
-    assert set(cli.COMMANDS["Core"]) - set(CORE) == {"capacity", "triage"}
