@@ -30,11 +30,11 @@ def test_help_shows_no_python_types(meshlab: Callable[..., CliResult], command: 
 @pytest.mark.parametrize(
     ("option", "field", "value"),
     [
-        ("wipe_ephemeral", "make_room", "master-1"),
+        ("wipe_ephemeral", "wipe_ephemeral", "master-1"),
         ("snapshot", "save", "vault"),
-        ("repair_members", "mend_members", True),
-        ("sync_clocks", "mend_clocks", True),
-        ("migrate_seal", "reseal", True),
+        ("repair_members", "repair_members", True),
+        ("sync_clocks", "sync_clocks", True),
+        ("migrate_seal", "migrate_seal", True),
     ],
 )
 def test_the_flag_and_the_keyword_select_the_same_operation(

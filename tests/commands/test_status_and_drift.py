@@ -68,5 +68,5 @@ def test_damaged_journal_fails_the_command_and_is_a_note_in_python(lab: DoctorLa
 
 
 def test_fixes_name_the_options_of_cluster_plan() -> None:
-    assert PlanRequest(make_room="cp-1").format_call().startswith("plan(wipe_ephemeral='cp-1')")
-    assert PlanRequest(mend_clocks=True).format_call().startswith("plan(sync_clocks=True)")
+    assert PlanRequest(wipe_ephemeral="cp-1").format_call().startswith("plan(wipe_ephemeral='cp-1')")
+    assert PlanRequest(sync_clocks=True).format_call().startswith("plan(sync_clocks=True)")

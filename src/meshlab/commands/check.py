@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from meshlab.base.errors import InputError
-from meshlab.commands.capacity.search import Budget, ReferenceDate, parse_horizon
+from meshlab.commands.capacity import search
 from meshlab.commands.output import (
     Json,
     Spec,
     Verbose,
     errors_as_options,
     load_topology,
-    print_result,
+    print_json,
     print_unwrapped,
     progress_bar,
 )
@@ -29,9 +29,9 @@ if TYPE_CHECKING:
 def check(
     spec: Spec,
     against: Annotated[Path | None, typer.Option(metavar="BASE", help="the spec before the change")] = None,
-    budget: Budget = None,
-    horizon: Annotated[str, typer.Option(help="forecast period, such as 24mo or 3y")] = "24mo",
-    on: ReferenceDate = "",
+    budget: search.Budget = None,
+    horizon: search.ForecastPeriod = "24mo",
+    on: search.ReferenceDate = None,
     as_json: Json = False,
     verbose: Verbose = False,
     strict: Strict = False,
@@ -43,16 +43,15 @@ def check(
     Exits with 2 if a spec is invalid, or if `plan` refuses the spec although the change is not the reason.
     """
     from meshlab.api.analysis.check import DesignCheck
-    from meshlab.model.reference_date import parse_date_option, today
+    from meshlab.model.reference_date import today
 
-    horizon_s = parse_horizon(horizon)
-    day = parse_date_option("--on", on) or today()
+    horizon_s = search.parse_horizon(horizon)
     with errors_as_options(), progress_bar("checking") as progress:
         topology = load_topology(spec)
         base = None if against is None else _load_base(against, spec)
-        result = DesignCheck(topology, base, budget, horizon_s, day, progress)
+        result = DesignCheck(topology, base, budget, horizon_s, on or today(), progress)
     if as_json:
-        print_result(result.to_dict(), True, "")
+        print_json(result.to_dict())
     else:
         print_unwrapped(result.to_markdown(verbose))
     failed = result._list_failed_questions()

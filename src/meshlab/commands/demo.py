@@ -117,7 +117,7 @@ def run(
         figures |= _render_incident(incident)
         replay = incident.replay()
     summary = {
-        **_judge(checks, replay.to_frame()),
+        **_evaluate(checks, replay.to_frame()),
         "killed": machine,
         "conclusion": replay.conclusion,
         "services": json.loads(incident.outages().to_frame().to_json(orient="index")),
@@ -189,9 +189,9 @@ def _render_incident(incident: Incident) -> dict[str, bytes]:
 
 
 def _render(figure: object) -> bytes:
-    picture = BytesIO()
-    cast("Figure", figure).savefig(picture, format="png", dpi=150)
-    return picture.getvalue()
+    image = BytesIO()
+    cast("Figure", figure).savefig(image, format="png", dpi=150)
+    return image.getvalue()
 
 
 def _write_results(output: Path, files: dict[str, bytes], *, overwrite: bool) -> None:
@@ -206,7 +206,7 @@ def _is_verified(checks: pd.DataFrame) -> bool:
     return "passed" in statuses and "failed" not in statuses
 
 
-def _judge(checks: pd.DataFrame, replayed: pd.DataFrame) -> dict[str, Any]:
+def _evaluate(checks: pd.DataFrame, replayed: pd.DataFrame) -> dict[str, Any]:
     """Return the summary's verdict, with what it rests on. `replayed` is the frame of the drill's replay."""
     counted = replayed.dropna(subset=["observed_failed_requests"])
     is_as_predicted = not counted.empty and bool(counted["matches"].fillna(False).all())

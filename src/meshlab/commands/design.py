@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
@@ -18,17 +17,19 @@ from meshlab.commands.output import (
     Verbose,
     ensure_writable,
     load_topology,
-    open_output,
+    print_json,
     print_notice,
     print_result,
+    print_text,
     print_unwrapped,
     show_activity,
-    table,
+    write_figure,
     write_output,
 )
 from meshlab.commands.screen import format_result, format_screen
 from meshlab.commands.spec_output import format_spec, write_spec
 from meshlab.views.terminal import SCREEN_LINES
+from meshlab.views.text_table import text_table
 
 if TYPE_CHECKING:
     from meshlab.importers.interface import Imported
@@ -38,19 +39,12 @@ if TYPE_CHECKING:
     from meshlab.provision.adopt import DiscoveredCluster
 
 
-class FailOn(StrEnum):
-    """The lowest severity of a finding that makes `review` exit with 1."""
-
-    error = "error"
-    warning = "warning"
-    never = "never"
-
-
 def review(
     spec: Spec,
     fail_on: Annotated[
-        FailOn, typer.Option(help="exit with 1 on a finding of at least this severity")
-    ] = FailOn.error,
+        Literal["error", "warning", "never"],
+        typer.Option(help="exit with 1 on a finding of at least this severity"),
+    ] = "error",
     to: Annotated[
         list[str] | None,
         typer.Option(
@@ -71,9 +65,7 @@ def review(
         result = Review(topology, ",".join(to or ()))
     more = ["all reasons and fixes"] if result.findings else []
     print_result(result.to_dict(), as_json, format_result(result, verbose=verbose, more=more))
-    failing_severities = {FailOn.error: {"error"}, FailOn.warning: {"error", "warning"}, FailOn.never: set()}[
-        fail_on
-    ]
+    failing_severities = {"error": {"error"}, "warning": {"error", "warning"}, "never": set()}[fail_on]
     if any(finding.severity in failing_severities for finding in result.findings):
         raise typer.Exit(CheckFailed.exit_code)
 
@@ -100,12 +92,12 @@ def show(
             raise InputError.single("--format png", "requires an output file", "add `-o topology.png`")
         from meshlab.views.topology.plot import plot_topology
 
-        with open_output(output) as draft, show_activity("drawing"):
-            plot_topology(topology).savefig(draft, dpi=150, format="png")
+        with show_activity("drawing"):
+            write_figure(output, plot_topology(topology), "png")
         print_result({"file": str(output)}, as_json, f"wrote {output}")
         return
     if form == "table" and not (as_json or output or sources or verbose):
-        print_result(None, False, _format_overview(topology))
+        print_text(_format_overview(topology))
         return
     text = _export_topology(topology, form, as_json, sources)
     if output:
@@ -113,7 +105,7 @@ def show(
         write(output, text + "\n")
         print_notice(f"wrote {output}")
     elif form == "table" and not as_json:
-        print_result(None, False, text)
+        print_text(text)
     else:
         print_unwrapped(text)
 
@@ -176,7 +168,7 @@ def _export_topology(topology: Topology, output_format: str, as_json: bool, sour
             ]
             for component in topology
         ]
-        return table(topology.name, ["component", "kind", "failure rate, repair time", "source"], rows)
+        return text_table(topology.name, ["component", "kind", "failure rate, repair time", "source"], rows)
     if output_format not in EXPORTERS:
         raise InputError.single(
             "--format", f"unknown format {output_format!r}", f"available: table, png, {', '.join(EXPORTERS)}"
@@ -276,7 +268,7 @@ def import_(
         for notice in notices:
             print_notice(notice)
         path = str(output) if output else None
-        print_result({"spec": text, "gaps": gaps, "left-out": omitted_items, "output": path}, True, "")
+        print_json({"spec": text, "gaps": gaps, "left-out": omitted_items, "output": path})
         return
     if not output:
         print_unwrapped(text)

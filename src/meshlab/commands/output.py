@@ -8,7 +8,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import asdict, replace
 from errno import EISDIR
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -22,14 +22,11 @@ from meshlab.base.folders.access import describe_read_only, is_read_only
 from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.base.units import humanize_duration
 from meshlab.views.terminal import format_for_terminal, get_terminal_width
-from meshlab.views.text_table import text_table
 
 if TYPE_CHECKING:
     from meshlab.capacity.progress import Progress
     from meshlab.live.target import Target
     from meshlab.model import Topology
-
-table = text_table
 
 _SHARED_ARGUMENTS = ("budget", "growth", "load", "replicates", "samples", "seed", "workers")
 """Python arguments whose command-line option has the same name."""
@@ -57,17 +54,8 @@ def print_error(error: MeshlabError) -> None:
         return
     document: dict[str, Any] = {"error": str(error), "exit_code": error.exit_code, **error.details}
     if isinstance(error, InputError):
-        document["problems"] = [
-            {
-                "file": problem.file,
-                "line": problem.line,
-                "column": problem.column,
-                "message": problem.message,
-                "hint": problem.hint,
-            }
-            for problem in error.problems
-        ]
-    print(json.dumps(document, indent=2))
+        document["problems"] = list(map(asdict, error.problems))
+    print_json(document)
 
 
 def print_notice(text: str) -> None:
@@ -98,6 +86,11 @@ def print_json(document: Any) -> None:
 def print_result(document: Any, as_json: bool, text: str) -> None:
     """Print `document` as JSON, or `text` formatted for the terminal."""
     print(json.dumps(document, indent=2) if as_json else format_for_terminal(text))
+
+
+def print_text(text: str) -> None:
+    """Print a result's text, formatted for the terminal."""
+    print(format_for_terminal(text))
 
 
 def print_unwrapped(text: str) -> None:
@@ -194,6 +187,21 @@ def ensure_writable(file: Path | None, *, folder: bool = False) -> None:
         with TemporaryFile(dir=file if folder else file.parent, prefix=".meshlab-") as probe:
             probe.write(b"\0" * 4096)  # an empty file would not reveal a full disk
             probe.flush()
+
+
+def check_plot_file(plot: Path | None) -> None:
+    """Check that the file of ``--plot`` is writable, and that its suffix names an image format."""
+    if plot and plot.suffix.lower() not in (".png", ".svg", ".pdf"):
+        raise InputError.single(
+            "--plot", f"cannot tell the format of {plot}", "end it with .png, .svg or .pdf"
+        )
+    ensure_writable(plot)
+
+
+def write_figure(file: Path, figure: Any, image_format: str | None = None) -> None:
+    """Write a figure as `open_output` does, by default in the format of the file's suffix."""
+    with open_output(file) as draft:
+        figure.savefig(draft, dpi=150, format=image_format)
 
 
 def write_output(file: Path, text: str) -> None:

@@ -17,7 +17,9 @@ from meshlab.commands.output import (
     errors_as_options,
     load_topology,
     parse_duration_option,
+    print_json,
     print_result,
+    print_text,
     progress_bar,
     show_activity,
 )
@@ -91,10 +93,10 @@ def simulate(
             progress=lambda done, _: progress(done, replicates, ""),
         )
     if as_json:
-        print_result(result.to_dict(), True, "")
+        print_json(result.to_dict())
     else:
         closing = _suggest_next_step(result, spec)
-        print_result(None, False, format_result(result, verbose=verbose, closing=closing))
+        print_text(format_result(result, verbose=verbose, closing=closing))
 
 
 def _suggest_next_step(result: Simulation, spec: Path) -> list[str]:

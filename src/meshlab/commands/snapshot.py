@@ -11,8 +11,10 @@ import typer
 from meshlab.base.errors import InputError
 from meshlab.commands.output import (
     Json,
+    Verbose,
     ensure_writable,
     parse_duration_option,
+    print_json,
     print_notice,
     print_result,
     print_unwrapped,
@@ -100,7 +102,7 @@ def diff(
         Path, typer.Argument(metavar="BEFORE", help="a snapshot, support bundle or kubectl output")
     ],
     after: Annotated[Path, typer.Argument(metavar="AFTER", help="a later one of the same cluster")],
-    verbose: Annotated[bool, typer.Option("--verbose", "-v", help="show every difference in full")] = False,
+    verbose: Verbose = False,
     as_json: Json = False,
 ) -> None:
     """Show what changed between two snapshots. Example: `meshlab diff yesterday.zip now.zip`
@@ -157,7 +159,7 @@ def _print_role(as_json: bool) -> None:
     from meshlab.live.kubernetes_snapshot import ROLE_NAME, reader_role
 
     if as_json:
-        return print_result(reader_role(), as_json, "")
+        return print_json(reader_role())
     grant = f"kubectl create clusterrolebinding {ROLE_NAME} --clusterrole={ROLE_NAME} --user=NAME"
     return print_unwrapped(
         f"# Apply this role, then grant it:\n# {grant}\n{yaml_text.dump(reader_role()).rstrip()}"

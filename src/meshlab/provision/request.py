@@ -22,13 +22,7 @@ if TYPE_CHECKING:
     from meshlab.provision.plan.plan import Plan
 
 RecoverySystem = Literal["etcd", "vault"]
-OPTION_NAMES = {
-    "reseal": "migrate_seal",
-    "save": "snapshot",
-    "mend_members": "repair_members",
-    "mend_clocks": "sync_clocks",
-    "make_room": "wipe_ephemeral",
-}
+OPTION_NAMES = {"save": "snapshot"}
 """The option name of each `PlanRequest` field that is named differently."""
 _MODIFIER_FIELDS = ("lost", "snapshot", "leave_out", "aws_only", "installer_image", "drain", "only")
 """Fields that modify an operation. Every other field selects one."""
@@ -57,7 +51,7 @@ class PlanRequest:
         The permanently lost machines among those to retire, or among the control-plane nodes in an etcd recovery.
     rekey
         The threshold and number of Vault's new unseal shares, such as ``3/5``.
-    reseal
+    migrate_seal
         Whether to migrate Vault to the seal in the spec.
     rotate_ca
         The system whose CA to rotate.
@@ -67,11 +61,11 @@ class PlanRequest:
         The system to take a snapshot of.
     defragment
         Whether to defragment etcd.
-    mend_members
+    repair_members
         Whether to reconcile etcd's members with the spec's control-plane nodes.
-    mend_clocks
+    sync_clocks
         Whether to synchronize skewed clocks.
-    make_room
+    wipe_ephemeral
         The machine whose full EPHEMERAL volume to wipe.
     destroy, leave_out
         Whether to destroy the cluster, and the unreachable machines to skip.
@@ -96,14 +90,14 @@ class PlanRequest:
     lost: tuple[str, ...] = ()
     snapshot: Path | None = None
     rekey: str = ""
-    reseal: bool = False
+    migrate_seal: bool = False
     rotate_ca: CaComponent | None = None
     rotate_jwt: bool = False
     save: SnapshotSubject | None = None
     defragment: bool = False
-    mend_members: bool = False
-    mend_clocks: bool = False
-    make_room: str = ""
+    repair_members: bool = False
+    sync_clocks: bool = False
+    wipe_ephemeral: str = ""
     destroy: bool = False
     leave_out: tuple[str, ...] = ()
     aws_only: bool = False
@@ -151,7 +145,7 @@ class PlanRequest:
             raise InputError.single(
                 "--installer-image", "applies only to a Talos upgrade", "add --upgrade talos"
             )
-        reboots = self.reboot or self.make_room or self.mend_clocks or self.mend_members
+        reboots = self.reboot or self.wipe_ephemeral or self.sync_clocks or self.repair_members
         drains_other_operation = self.drain and flags
         # Earlier releases accepted drain=False with any operation, so it is refused only where it would mislead.
         skips_required_drain = self.drain is False and (self.upgrade or self.retire)
@@ -203,15 +197,15 @@ class PlanRequest:
             return cls(recover="vault", snapshot=vault_restore.get_restored_snapshot(plan))
         drain = rejoin_waits.get_drain_option(plan)
         if seal.get_target_seal(plan):
-            return cls(reseal=True)
+            return cls(migrate_seal=True)
         if defragment.is_defragmentation_plan(plan):
             return cls(defragment=True)
         if etcd_members.is_member_repair_plan(plan):
-            return cls(mend_members=True, drain=drain)
+            return cls(repair_members=True, drain=drain)
         if clocks.is_clock_sync_plan(plan):
-            return cls(mend_clocks=True, drain=drain)
+            return cls(sync_clocks=True, drain=drain)
         if machine := disk_space.get_wiped_machine(plan):
-            return cls(make_room=machine, drain=drain)
+            return cls(wipe_ephemeral=machine, drain=drain)
         if jwt.is_jwt_rotation_plan(plan):
             return cls(rotate_jwt=True)
         if ca_system := ca.get_rotated_component(plan):
@@ -324,7 +318,7 @@ class PlanRequest:
             return retire.plan_retirement(topology, target, self.retire, self.lost)
         if self.rekey:
             return shares.plan_rekey(topology, target, self.rekey)
-        if self.reseal:
+        if self.migrate_seal:
             return seal.plan_reseal(topology, target)
         if self.rotate_ca:
             return ca.plan_rotation(topology, target, self.rotate_ca)
@@ -334,12 +328,12 @@ class PlanRequest:
             return snapshots.plan_snapshot(topology, target, self.save)
         if self.defragment:
             return defragment.plan_defragmentation(topology, target)
-        if self.mend_members:
+        if self.repair_members:
             return etcd_members.plan_member_repair(topology, target, drain=self.drain)
-        if self.mend_clocks:
+        if self.sync_clocks:
             return clocks.plan_clock_sync(topology, target, drain=self.drain)
-        if self.make_room:
-            return disk_space.plan_ephemeral_wipe(topology, target, self.make_room, drain=self.drain)
+        if self.wipe_ephemeral:
+            return disk_space.plan_ephemeral_wipe(topology, target, self.wipe_ephemeral, drain=self.drain)
         if self.recover == "vault" and self.snapshot:
             return vault_restore.plan_restore(topology, target, self.snapshot)
         if self.recover == "vault":

@@ -294,7 +294,7 @@ def test_control_plane_disk_nearly_full(harness: ClusterHarness) -> None:
     filler = harness.target.directory / "machines/master-2/EPHEMERAL/filler"
     with filler.open("wb") as sparse_file:
         sparse_file.truncate(int(node.disks[0].size * 0.8))
-    wipe_request = PlanRequest(make_room="master-2")
+    wipe_request = PlanRequest(wipe_ephemeral="master-2")
     if harness.target.mode == "omni":
         with pytest.raises(CannotPlan, match="only Omni can wipe master-2"):
             wipe_request.plan(harness.spec, harness.target)
@@ -312,9 +312,9 @@ def test_clock_skew_on_two_nodes(harness: ClusterHarness) -> None:
         SupervisorClient.load(harness.target.directory).call(
             "/fault", {"fault": "skew", "component": name, "seconds": seconds}
         )
-    assert get_rebooted_machines(harness.run(PlanRequest(mend_clocks=True)).plan) == ["master-1", "worker-4"]
+    assert get_rebooted_machines(harness.run(PlanRequest(sync_clocks=True)).plan) == ["master-1", "worker-4"]
     with pytest.raises(CannotPlan, match="nothing to fix"):
-        PlanRequest(mend_clocks=True).plan(harness.spec, harness.target)
+        PlanRequest(sync_clocks=True).plan(harness.spec, harness.target)
     harness.assert_matches_spec()
 
 
@@ -390,7 +390,7 @@ def test_running_node_removed_from_etcd(harness: ClusterHarness) -> None:
         ]
         client.etcd_remove_member(member.id)
     harness.wait_for_drift("talos/etcd-voters")
-    harness.run(PlanRequest(mend_members=True))
+    harness.run(PlanRequest(repair_members=True))
     harness.assert_matches_spec()
 
 

@@ -241,7 +241,7 @@ def test_wipe_lists_what_is_on_ephemeral_and_where_it_remains(topology, plan):
         Copy("osd", "rook-ceph-osd-0", "worker-4", "/dev/sdc"),
         *map(make_monitor, ("worker-4", "worker-5")),
     )
-    wipe = plan(disks, make_room="worker-4")
+    wipe = plan(disks, wipe_ephemeral="worker-4")
     assert {loss.name: (loss.other_copies, loss.needs_consent) for loss in wipe.losses} == {
         "app/only": ((), True),
         "app/mirrored": (("worker-5",), False),
@@ -351,8 +351,8 @@ def test_a_destroy_lists_the_data_again_before_its_first_removal(topology, targe
 @pytest.mark.parametrize(
     ("option", "path", "is_checked"),
     [
-        ("make_room", "/var/mnt/tron", True),
-        ("make_room", f"{DATA_DISK}/tron", False),
+        ("wipe_ephemeral", "/var/mnt/tron", True),
+        ("wipe_ephemeral", f"{DATA_DISK}/tron", False),
         ("retire", "/var/mnt/tron", False),
     ],
 )
@@ -364,7 +364,7 @@ def test_a_wipe_checks_the_archive_of_a_replica_that_will_download_it(
         replica = Copy("chain", "trx-0", "worker-4", path, archive_url=server.url)
         disks = Disks(topology, replica, make_replica("other", "worker-4"))
         maintenance = plan(
-            disks, **({option: "worker-4"} if option == "make_room" else {"retire": ("worker-4",)})
+            disks, **({option: "worker-4"} if option == "wipe_ephemeral" else {"retire": ("worker-4",)})
         )
         wipe, disks.approved = maintenance[maintenance.losses[0].step], set(maintenance.last_copies)
         guard_data(wipe, disks.context)
@@ -415,7 +415,7 @@ def test_removal_names_volumes_whose_key_is_deleted(mode, status, is_lost, topol
     disks = Disks(topology)
     disks.volumes = [SimpleNamespace(id="u-disk", data={"encryptionProvider": "luks2", **status})]
     assert plan(disks, mode, retire=("worker-4",)).last_copies == ("worker-4:u-disk",) * is_lost
-    assert not plan(disks, make_room="worker-4").losses
+    assert not plan(disks, wipe_ephemeral="worker-4").losses
 
 
 @pytest.mark.parametrize("mode", ["direct", "omni"])
@@ -485,7 +485,10 @@ def is_named(copy, disks):
 @pytest.mark.long
 def test_no_sequence_of_operations_loses_a_last_copy_without_consent(topology, plan):
     nodes = ["master-1", "master-3", "worker-4", "worker-5"]
-    requests = [{"make_room": node} for node in nodes[1:]] + [{"recover": "etcd"}, {"mend_members": True}]
+    requests = [{"wipe_ephemeral": node} for node in nodes[1:]] + [
+        {"recover": "etcd"},
+        {"repair_members": True},
+    ]
     requests += [
         {"retire": names, "mode": mode} for names in (nodes[2:], nodes[3:]) for mode in ("direct", "omni")
     ]

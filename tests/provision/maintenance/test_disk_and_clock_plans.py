@@ -21,8 +21,8 @@ from meshlab.provision.systems.talos.maintenance.stored_files import StoredFiles
 
 CONTROL_PLANE = ("10.20.1.11", "10.20.2.11", "10.20.3.11")
 FULL = NodeHealthReport({"/var": 0.95, "/var/mnt/vault": 0.1}, 0.0)
-WIPE_REQUEST = PlanRequest(make_room="master-1")
-CLOCK_REQUEST = PlanRequest(mend_clocks=True)
+WIPE_REQUEST = PlanRequest(wipe_ephemeral="master-1")
+CLOCK_REQUEST = PlanRequest(sync_clocks=True)
 
 
 def make_volume(path: str, node: str = "") -> dict[str, Any]:
@@ -116,7 +116,7 @@ def test_unhelpful_or_unsafe_plan_is_refused(
     [
         (WIPE_REQUEST, ([make_volume("/var/mnt/vault-2", "master-1")],)),
         (WIPE_REQUEST, ([make_volume("/var/anywhere")],)),
-        (PlanRequest(mend_members=True), ([make_volume("/var/db", "master-1")], CONTROL_PLANE[1:])),
+        (PlanRequest(repair_members=True), ([make_volume("/var/db", "master-1")], CONTROL_PLANE[1:])),
     ],
 )
 def test_volume_on_ephemeral_needs_consent(
@@ -133,5 +133,5 @@ def test_wipe_with_omni_suggests_retire_only_where_that_is_allowed(
     monkeypatch.setattr(ObservedState, "node_health", {"master-1": FULL, "spare": FULL})
     for name in ("master-1", "spare"):
         with pytest.raises(CannotPlan) as refusal:
-            PlanRequest(make_room=name).plan(cluster, replace(target, mode="omni"))
+            PlanRequest(wipe_ephemeral=name).plan(cluster, replace(target, mode="omni"))
         assert ("--retire" in str(refusal.value)) == (name == "spare")

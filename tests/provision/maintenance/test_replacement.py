@@ -265,6 +265,9 @@ def test_workers_in_a_failed_site_are_not_declared_lost() -> None:
 
 
 def test_a_refusal_names_the_spec_and_the_target() -> None:
-    with pytest.raises(CannotPlan) as refusal, exact_refusals(Path("my spec.yaml"), "prod.json"):
+    with (
+        pytest.raises(CannotPlan) as refusal,
+        exact_refusals(lambda text: fill_in_commands(text, Path("my spec.yaml"), "prod.json")),
+    ):
         raise CannotPlan("run `meshlab apply SPEC --retire a`")
     assert find_commands(str(refusal.value)) == ["meshlab apply 'my spec.yaml' --target prod.json --retire a"]

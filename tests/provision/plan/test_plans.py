@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.commands.bringup.plan_text import format_approval_notices
 from meshlab.commands.bringup.plans import plan as plan_command
 from meshlab.live.target import DialRule, NoTarget, Target
 from meshlab.model import State, Topology
@@ -17,6 +16,7 @@ from meshlab.model.spec import data_file
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance.reboot import plan_reboot
+from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import BadPlan, Plan, sort_topologically
 from meshlab.provision.plan.preview import build_step_rows, preview, summarize_plan

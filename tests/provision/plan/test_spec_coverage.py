@@ -11,7 +11,6 @@ import pytest
 
 import meshlab
 from fakes.talos_site import shared_bundle
-from meshlab.commands.bringup.plan_text import format_approval_notices
 from meshlab.emulate.kubernetes.objects import schemas
 from meshlab.importers import import_design
 from meshlab.live import yaml_text
@@ -24,6 +23,7 @@ from meshlab.model.components.workload import Exposure, ExtraPort, InitialData
 from meshlab.model.spec.inline_patch import InlinePatch
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.manifests import vault
+from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.state.connections import TALOS_SECRETS

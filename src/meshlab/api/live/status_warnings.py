@@ -99,7 +99,7 @@ def format_node_warnings(
         if health.clock_offset_s is None:
             yield f"the clock of {name} is {health.clock_description}. {NTP_HINT}"
         elif health.has_clock_skew:
-            reboot_command = format_request(PlanRequest(mend_clocks=True))
+            reboot_command = format_request(PlanRequest(sync_clocks=True))
             yield (
                 f"the clock of {name} is {health.clock_description}, which affects leases and certificates."
                 f" Talos corrects it within 34 minutes; `{reboot_command}` does so now by rebooting. Do not"
@@ -107,7 +107,7 @@ def format_node_warnings(
             )
         for volume, used_fraction in sorted(health.volume_usage.items()):
             if used_fraction >= VOLUME_FULL_THRESHOLD:
-                wipe_command = format_request(PlanRequest(make_room=name))
+                wipe_command = format_request(PlanRequest(wipe_ephemeral=name))
                 wipe_hint = f"`{wipe_command}` wipes it (images, logs, any etcd data) and reboots"
                 fix = wipe_hint if volume in RUNTIME_MOUNTS else USER_VOLUME_FULL_HINT
                 yield f"{volume} of {name} is {used_fraction:.0%} full: {fix}"

@@ -10,13 +10,9 @@ from typing import Any
 
 from meshlab.api.arguments import resolve_names
 from meshlab.model import InputError, Topology
-from meshlab.provision.request import OPTION_NAMES, PlanRequest
+from meshlab.provision.request import PlanRequest
 
 _REQUEST_DEFAULTS = {field.name: field.default for field in fields(PlanRequest)}
-_FIELD_BY_OPTION = {
-    option: field for field, option in OPTION_NAMES.items() if option not in _REQUEST_DEFAULTS
-}
-"""The `PlanRequest` field of each option that is named differently from its field."""
 _TEXT_FORMS = {"rekey": "threshold/shares, such as '3/5'", "resync": "one replica, as WORKLOAD@MACHINE"}
 _CHOICES = {
     "only": ("workloads",),
@@ -37,7 +33,7 @@ def build_request(topology: Topology, options: Mapping[str, Any]) -> PlanRequest
     }
     values.pop("mode", None)
     try:
-        return PlanRequest(**{_FIELD_BY_OPTION.get(name, name): value for name, value in values.items()})
+        return PlanRequest(**values)
     except InputError as error:
         raise InputError(
             replace(
@@ -59,7 +55,7 @@ def flags_to_keywords(text: str) -> str:
     "add recover='etcd' or leave_out="
     """
 
-    flags = "|".join(name.replace("_", "-") for name in ("mode", *_REQUEST_DEFAULTS, *_FIELD_BY_OPTION))
+    flags = "|".join(name.replace("_", "-") for name in ("mode", *_REQUEST_DEFAULTS))
     values = "|".join(value for choices in _CHOICES.values() for value in choices)
 
     def to_keyword(match: re.Match[str]) -> str:
@@ -93,7 +89,7 @@ def _check_option(topology: Topology, name: str, value: Any, dropped: Collection
             message = f"must be {' or '.join(map(repr, _CHOICES[name]))}, got {value!r}"
             raise InputError.single(name, message, hint if name == "upgrade" else "")
         return value
-    is_switch = name == "drain" or _REQUEST_DEFAULTS[_FIELD_BY_OPTION.get(name, name)] is False
+    is_switch = name == "drain" or _REQUEST_DEFAULTS[name] is False
     if is_switch:
         if not isinstance(value, bool):
             raise InputError.single(name, f"must be True or False, got {value!r}")

@@ -16,7 +16,15 @@ from typing import TYPE_CHECKING, Any
 from meshlab.api.arguments import explain_missing_extras
 from meshlab.api.provisioning.options import build_request, flags_to_keywords
 from meshlab.api.provisioning.runs import Run, advance_and_wait
-from meshlab.api.result import Result, build_frame, describe_frame, finish_plot, fits_repr, render_fold
+from meshlab.api.result import (
+    Result,
+    build_frame,
+    describe_frame,
+    finish_plot,
+    fits_repr,
+    format_text_table,
+    render_fold,
+)
 from meshlab.base.reporting.html import render_literal
 from meshlab.live.clients import describe_unbound
 from meshlab.live.target import NoTarget, Target
@@ -535,7 +543,7 @@ class ClusterPlan(Result):
     def __repr__(self) -> str:
         """The changes and notes are what the user approves, so the table makes room for them."""
         notes = [f"Note: {note}" for note in self.notes]
-        table = self.phases().to_string(float_format="{:,.0f}".format, na_rep="-", index_names=False)
+        table = format_text_table(self.phases())
         summary = [self.title, *self._format_changes()]
         text = "\n".join([*summary, table, *notes, f"({describe_frame(self._displayed_frame_method)})"])
         if self.empty or not fits_repr(text):

@@ -21,10 +21,10 @@ from meshlab.commands.output import (
     print_notice,
     print_result,
 )
-from meshlab.live.target import Target
 
 if TYPE_CHECKING:
     from meshlab.live.secret import Secret
+    from meshlab.live.target import Target
     from meshlab.model import Topology
     from meshlab.provision.state.secret_store import SecretStore
 

@@ -1,16 +1,15 @@
 """Put the user's own spec and target into the commands that messages suggest, so that they can be pasted."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-
-from meshlab.model.worker_replacement import APPLY
 
 
 def fill_in_commands(
     text: str, spec: Path, target: str, kubeconfig: Path | None = None, context: str | None = None
 ) -> str:
     """Return the text with this spec and target in each ``meshlab apply SPEC``."""
+    from meshlab.model.worker_replacement import APPLY
     from meshlab.provision.request import PlanRequest
 
     command = PlanRequest().format_command(str(spec), target, kubeconfig=kubeconfig, context=context)
@@ -18,14 +17,12 @@ def fill_in_commands(
 
 
 @contextmanager
-def exact_refusals(
-    spec: Path, target: str, kubeconfig: Path | None = None, context: str | None = None
-) -> Iterator[None]:
-    """Apply `fill_in_commands` to the message of a plan that is refused."""
+def exact_refusals(fill_in: Callable[[str], str]) -> Iterator[None]:
+    """Pass the message of a plan that is refused through `fill_in`, a partial call of `fill_in_commands`."""
     from meshlab.provision.plan.builder import CannotPlan
 
     try:
         yield
     except CannotPlan as error:
-        error.args = (fill_in_commands(str(error), spec, target, kubeconfig, context),)
+        error.args = (fill_in(str(error)),)
         raise

@@ -1,6 +1,6 @@
 """Reproduce operator mistakes on the emulated cluster, through its APIs and with its stored credentials.
 
-`state_dir` is the emulator's directory; None selects the default one. `Target.embedded` gives its endpoints.
+`state_dir` is the emulator's directory. `Target.embedded` gives its endpoints.
 `target_name` is the ``--target`` with which the cluster was brought up, whose state has the credentials.
 """
 
@@ -10,7 +10,6 @@ from pathlib import Path
 
 from meshlab.commands.bringup.credentials import open_secret_store
 from meshlab.emulate.lifecycle import status
-from meshlab.emulate.running import select
 from meshlab.live.aws import compute
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.target import Target
@@ -21,9 +20,9 @@ from meshlab.provision.state.connections import Connections
 from meshlab.provision.systems.vault.keys import INIT_REPLY, get_token
 
 
-def select_emulated_target(state_dir: Path | None, target_name: str) -> Target:
+def select_emulated_target(state_dir: Path, target_name: str) -> Target:
     """Return the named target, or raise `InputError` if it does not point to this emulator."""
-    emulator = Target.embedded(state_dir or select())
+    emulator = Target.embedded(state_dir)
     target = emulator if target_name == "embedded" else Target.named(target_name)
     if target.real or target.aws_endpoint != emulator.aws_endpoint:
         hint = f"start from a copy of {emulator.directory / 'target.json'}"
@@ -31,12 +30,12 @@ def select_emulated_target(state_dir: Path | None, target_name: str) -> Target:
     return target
 
 
-def seal_vault(state_dir: Path | None = None, target_name: str = "embedded") -> str:
+def seal_vault(state_dir: Path, target_name: str = "embedded") -> str:
     """Seal the active Vault pod and return its name. Standby pods cannot be sealed."""
     return _run_on_active_vault(lambda client: client.write("sys/seal", {}), state_dir, target_name)
 
 
-def remove_vault_peer(machine: str, state_dir: Path | None = None, target_name: str = "embedded") -> None:
+def remove_vault_peer(machine: str, state_dir: Path, target_name: str = "embedded") -> None:
     """Remove a machine's Vault pod from the Raft cluster, as autopilot does."""
     running_processes = next(
         (entry["running"] for entry in status(state_dir)["machines"] if entry["name"] == machine), ()
@@ -54,14 +53,12 @@ def remove_vault_peer(machine: str, state_dir: Path | None = None, target_name: 
     _run_on_active_vault(lambda client: client.remove_peer(pod), state_dir, target_name)
 
 
-def _list_vault_pods(state_dir: Path | None) -> list[str]:
+def _list_vault_pods(state_dir: Path) -> list[str]:
     keys = (key.partition("/") for key in status(state_dir)["pods"])
     return [name for namespace, _, name in keys if namespace == vault.NAMESPACE]
 
 
-def _run_on_active_vault(
-    action: Callable[[VaultClient], None], state_dir: Path | None, target_name: str
-) -> str:
+def _run_on_active_vault(action: Callable[[VaultClient], None], state_dir: Path, target_name: str) -> str:
     """Call `action` with an administrator's client of the active Vault pod, and return the pod's name."""
     cluster_name = status(state_dir)["spec"]
     target = select_emulated_target(state_dir, target_name)
@@ -79,7 +76,7 @@ def _run_on_active_vault(
     raise MeshlabError("no active Vault pod found")
 
 
-def stop_instance(machine: str, state_dir: Path | None = None) -> str:
+def stop_instance(machine: str, state_dir: Path) -> str:
     """Stop a machine's EC2 instance and return its id."""
     instances = {
         entry["name"]: str(entry["instance"]) for entry in status(state_dir)["machines"] if entry["instance"]
@@ -87,6 +84,6 @@ def stop_instance(machine: str, state_dir: Path | None = None) -> str:
     if machine not in instances:
         hint = f"EC2 machines: {', '.join(instances) or 'none'}"
         raise InputError.single("emulate stop", f"{machine[:60]} is not an EC2 instance", hint)
-    with closing(AwsSession.for_target(Target.embedded(state_dir or select()))) as aws:
+    with closing(AwsSession.for_target(Target.embedded(state_dir))) as aws:
         compute.stop(aws, instances[machine])
     return instances[machine]

@@ -10,10 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from meshlab.commands.output import table
-from meshlab.provision.notices import describe_unreachable_steps as describe_unreachable_steps
-from meshlab.provision.notices import format_approval_notices as format_approval_notices
-from meshlab.provision.notices import format_destroy_notices as format_destroy_notices
+from meshlab.views.text_table import text_table
 
 if TYPE_CHECKING:
     from meshlab.provision.plan.plan import Plan
@@ -64,7 +61,7 @@ def format_steps(plan: Plan, rows: Sequence[dict[str, Any]], *, show_all: bool, 
         ]
         for row in visible_rows
     ]
-    lines = [table("", columns, cells)]
+    lines = [text_table("", columns, cells)]
     if hidden_rows:
         lines.append(f"{len(hidden_rows)} more steps are done or up to date: --all shows them")
     return "\n".join([*lines, *_format_legend(visible_rows)])
@@ -84,7 +81,7 @@ def format_preview_headline(plan: Plan) -> str:
     from meshlab.provision.run.approval_summary import format_preview_title
     from meshlab.provision.run.timelines import estimate_remaining_s
 
-    return f"{format_preview_title(plan)}; about {format_estimate(estimate_remaining_s(plan, ()))}"
+    return f"{format_preview_title(plan)}. They take about {format_estimate(estimate_remaining_s(plan, ()))}."
 
 
 def format_approval_hint(plan: Plan, command: str, has_started: bool, is_refused: bool) -> list[str]:

@@ -33,20 +33,20 @@ from meshlab.commands.output import (
     Verbose,
     ensure_writable,
     load_topology,
-    open_output,
     print_notice,
     print_result,
     show_activity,
     update_status_line,
+    write_figure,
 )
 from meshlab.commands.strict import Strict
-from meshlab.provision.request import PlanRequest
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model import Topology
     from meshlab.provision.plan.builder import Mode
     from meshlab.provision.plan.plan import Plan
+    from meshlab.provision.request import PlanRequest
     from meshlab.provision.run.attach import RunHandle
     from meshlab.provision.run.start import PauseOptions
 
@@ -61,13 +61,13 @@ def plan(
     lost: options.Lost = None,
     snapshot: options.Snapshot = None,
     rekey: options.Rekey = None,
-    reseal: options.MigrateSeal = False,
+    migrate_seal: options.MigrateSeal = False,
     rotate_ca: options.RotateCa = None,
     rotate_jwt: options.RotateJwt = False,
     defragment: options.Defragment = False,
-    mend_members: options.RepairMembers = False,
-    mend_clocks: options.SyncClocks = False,
-    make_room: options.WipeEphemeral = None,
+    repair_members: options.RepairMembers = False,
+    sync_clocks: options.SyncClocks = False,
+    wipe_ephemeral: options.WipeEphemeral = None,
     destroy: Annotated[
         bool, typer.Option("--destroy", help="preview `meshlab destroy`: delete the cluster and its data")
     ] = False,
@@ -109,6 +109,11 @@ def plan(
     from meshlab.provision.drain_preview import preview_drains
     from meshlab.provision.guard.guard import Guard
     from meshlab.provision.guard.live_membership import evaluate_plan
+    from meshlab.provision.notices import (
+        describe_unreachable_steps,
+        format_approval_notices,
+        format_destroy_notices,
+    )
     from meshlab.provision.plan.preview import build_step_rows, summarize_plan
     from meshlab.provision.protection.prediction import predict_interruptions
     from meshlab.provision.run.applied_spec import find_spec_edits
@@ -132,6 +137,7 @@ def plan(
         live_target = None
     command = request.format_command(str(spec), target, kubeconfig=kubeconfig, context=context)
     command += " --offline" if offline else ""
+    fill_in = partial(fill_in_commands, spec=spec, target=target, kubeconfig=kubeconfig, context=context)
     ensure_writable(None if policy else output)
     ensure_writable(graph)
     if policy and (graph or strict):
@@ -140,7 +146,7 @@ def plan(
     if policy:
         _output_policies(request, topology, live_target, mode, output, as_json=as_json, overwrite=overwrite)
         return
-    with exact_refusals(spec, target, kubeconfig, context):
+    with exact_refusals(fill_in):
         if live_target is None:
             run_plan = request.preview(topology, mode)
             step_verdicts = {verdict.step: verdict for verdict in Guard(topology).verdicts(run_plan)}
@@ -162,8 +168,7 @@ def plan(
     if graph:
         from meshlab.views.plots.steps import plot_steps
 
-        with open_output(graph) as draft:
-            plot_steps(run_plan).savefig(draft, dpi=130, format="png")
+        write_figure(graph, plot_steps(run_plan), "png")
         print_notice(f"wrote {graph}")
     step_rows = build_step_rows(
         run_plan,
@@ -176,7 +181,7 @@ def plan(
     ]
     spec_edits = find_spec_edits(run_plan, topology, live_target)
     user_steps = [
-        replace(item, command=fill_in_commands(item.command, spec, target, kubeconfig, context))
+        replace(item, command=fill_in(item.command))
         for item in list_user_steps(run_plan, topology, spec_edits)
     ]
     completed_steps = open_run.completed_steps if open_run else ()
@@ -204,9 +209,9 @@ def plan(
             *([plan_text.STORED_PLAN_NOTE] if open_run else []),
             headline,
             *details,
-            *plan_text.describe_unreachable_steps(run_plan),
-            *plan_text.format_approval_notices(run_plan, topology),
-            *plan_text.format_destroy_notices(run_plan, request.leave_out),
+            *describe_unreachable_steps(run_plan),
+            *format_approval_notices(run_plan, topology),
+            *format_destroy_notices(run_plan, request.leave_out),
             *format_edit_notices(topology, spec_edits),
             *format_user_steps(user_steps),
             *next_actions,
@@ -222,7 +227,7 @@ def plan(
     interruptions = predict_interruptions(run_plan, topology) if as_json else []
     if interruptions or "drains" in document:
         document["interruptions"] = list(map(asdict, interruptions))
-    print_result(document, as_json, fill_in_commands(text, spec, target, kubeconfig, context))
+    print_result(document, as_json, fill_in(text))
     problems = find_plan_problems(run_plan, refused, run_status, is_preview=live_target is None)
     problems.exit_if_any(strict=strict)
 
@@ -237,13 +242,13 @@ def apply(
     lost: options.Lost = None,
     snapshot: options.Snapshot = None,
     rekey: options.Rekey = None,
-    reseal: options.MigrateSeal = False,
+    migrate_seal: options.MigrateSeal = False,
     rotate_ca: options.RotateCa = None,
     rotate_jwt: options.RotateJwt = False,
     defragment: options.Defragment = False,
-    mend_members: options.RepairMembers = False,
-    mend_clocks: options.SyncClocks = False,
-    make_room: options.WipeEphemeral = None,
+    repair_members: options.RepairMembers = False,
+    sync_clocks: options.SyncClocks = False,
+    wipe_ephemeral: options.WipeEphemeral = None,
     mode: options.ProvisioningMode = None,
     approve: options.Approve = None,
     override: options.Override = None,
@@ -274,6 +279,7 @@ def apply(
     A new bring-up first runs the checks of `meshlab doctor`. To install over an occupied disk, add `wipe DISK` to the
     phrase, with the name that `doctor` prints; `--yes` never does that.
     """
+    from meshlab.provision.notices import format_approval_notices
     from meshlab.provision.run.kept_versions import with_running_versions
     from meshlab.provision.run.start import PauseOptions
     from meshlab.provision.systems.verify import format_verdict, list_skipped_steps
@@ -283,16 +289,11 @@ def apply(
     live_target = options.select_target(topology, target, kubeconfig, context, offline)
     command = request.format_command(str(spec), target, kubeconfig=kubeconfig, context=context)
     command += " --offline" if offline else ""
-    with (
-        show_activity(f"reading the state of {live_target.name}"),
-        exact_refusals(spec, target, kubeconfig, context),
-    ):
+    fill_in = partial(fill_in_commands, spec=spec, target=target, kubeconfig=kubeconfig, context=context)
+    with show_activity(f"reading the state of {live_target.name}"), exact_refusals(fill_in):
         topology = with_running_versions(topology, live_target)
         run_plan = request.plan(topology, live_target, mode)
-    notices = [
-        fill_in_commands(notice, spec, target, kubeconfig, context)
-        for notice in plan_text.format_approval_notices(run_plan, topology)
-    ]
+    notices = list(map(fill_in, format_approval_notices(run_plan, topology)))
     pause_options = PauseOptions(until, step, pause_before_irreversible)
     run = _execute_plan(
         run_plan,
@@ -315,7 +316,7 @@ def apply(
             f"; now delete {', '.join(request.retire)} from the spec or describe its replacement there, and run"
             " `meshlab apply`"
         )
-    elif request.reseal:
+    elif request.migrate_seal:
         message += (
             "; now run `meshlab apply`, so that future control-plane nodes use the new seal type of Vault"
         )
@@ -324,7 +325,6 @@ def apply(
     if offline:
         message += "; run `meshlab share` when the bucket is reachable again"
     message = "\n".join([message, *map(str, run.plan.unchecked), *list_skipped_steps(run.results())])
-    fill_in = partial(fill_in_commands, spec=spec, target=target, kubeconfig=kubeconfig, context=context)
     _print_outcome(run, command, as_json, fill_in(message), strict, fill_in=fill_in)
 
 
@@ -353,18 +353,22 @@ def destroy(
     Deletes the cloud instances and their disks, and wipes STATE and EPHEMERAL (config, keys, etcd data) on bare metal.
     In direct mode, bare-metal user volumes are kept. Asks for confirmation first, and verifies the removal.
     """
-    from meshlab.provision.notices import describe_remaining_resources
+    from meshlab.provision.notices import (
+        describe_remaining_resources,
+        format_approval_notices,
+        format_destroy_notices,
+    )
     from meshlab.provision.run.start import PauseOptions
     from meshlab.provision.systems.workloads import describe_kept_namespaces, is_workloads_plan
 
-    request = PlanRequest(destroy=True, leave_out=tuple(leave_out or ()), aws_only=aws_only, only=only)
+    request = _build_request(locals() | {"destroy": True})
     topology = load_topology(spec)
     live_target = options.select_target(topology, target, kubeconfig, context)
     command = request.format_command(str(spec), target, kubeconfig=kubeconfig, context=context)
     with show_activity(f"reading the state of {live_target.name}"):
         run_plan = request.plan(topology, live_target, mode)
-    notices = plan_text.format_approval_notices(run_plan, topology) if is_workloads_plan(run_plan) else []
-    notices += plan_text.format_destroy_notices(run_plan, request.leave_out)
+    notices = format_approval_notices(run_plan, topology) if is_workloads_plan(run_plan) else []
+    notices += format_destroy_notices(run_plan, request.leave_out)
     pause_options = PauseOptions(until, step, pause_before_irreversible)
     run = _execute_plan(
         run_plan,
@@ -389,9 +393,11 @@ def destroy(
 
 def _build_request(arguments: dict[str, Any]) -> PlanRequest:
     """Build the request from a command's arguments, which are named after its fields."""
+    from meshlab.provision.request import PlanRequest
+
     values = {field.name: arguments[field.name] for field in fields(PlanRequest) if arguments.get(field.name)}
     values |= {name: tuple(value) for name, value in values.items() if isinstance(value, list)}
-    return PlanRequest(**values | {"drain": arguments["drain"]})
+    return PlanRequest(**values | {"drain": arguments.get("drain")})
 
 
 def bring_up(spec: Path, target: Target, verbose: bool = False) -> RunHandle:

@@ -30,7 +30,6 @@ from meshlab.commands.output import (
 from meshlab.commands.screen import MIN_ROWS, format_result
 from meshlab.commands.snapshot import FromCluster, Kubeconfig, read_state
 from meshlab.commands.strict import Strict
-from meshlab.provision.request import PlanRequest
 
 if TYPE_CHECKING:
     from meshlab.api.live.cluster_status import ClusterStatus
@@ -109,6 +108,7 @@ def _format_runs(
     managed: ManagedState, topology: Topology, spec: Path, live_target: Target, target: str
 ) -> list[str]:
     """Describe the local run with the way to resume it, and any run on another computer."""
+    from meshlab.provision.request import PlanRequest
     from meshlab.provision.state.workspace import ClientsRequired
     from meshlab.provision.systems.workloads import is_workloads_plan
 
@@ -155,6 +155,7 @@ def _format_resume_hint(
     """Suggest the command that resumes exactly this run, with the current spec or the copy saved at its start."""
     from meshlab.model.spec import load
     from meshlab.provision.plan.builder import CannotPlan, Mode
+    from meshlab.provision.request import PlanRequest
     from meshlab.provision.run.kept_versions import with_running_versions
     from meshlab.provision.state.workspace import Workspace
 

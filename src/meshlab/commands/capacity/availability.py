@@ -1,7 +1,6 @@
 """The `meshlab availability` command: the exact availability of a spec's services.
 
-A "cut set" is a set of failures that together cause an outage. A "mission" is a fixed period that starts with all
-components healthy.
+A "cut set" is a set of failures that together cause an outage.
 """
 
 from __future__ import annotations
@@ -23,8 +22,10 @@ from meshlab.commands.output import (
     errors_as_options,
     load_topology,
     parse_duration_option,
+    print_json,
     print_notice,
     print_result,
+    print_text,
     print_unwrapped,
     show_activity,
 )
@@ -54,7 +55,7 @@ def availability(
         Path | None,
         typer.Option("--parameters", help="recovery rates of chain nodes, from `calibrate` or a CSV"),
     ] = None,
-    mission: Annotated[
+    period: Annotated[
         str | None,
         typer.Option(
             "--mission",
@@ -79,25 +80,23 @@ def availability(
     with errors_as_options(objective="--objective"):
         share = parse_objective(objective)
     if files and share:
-        if service or mission:
+        if service or period:
             raise InputError.single(
                 str(files[0]), "--service and --mission take only one SPEC", "remove those options"
             )
         _compare_specs([spec, *files], share, seed, as_json, verbose)
         return
     topology = with_parameters(load_topology(spec), measured)
-    mission_s = (
-        parse_duration_option("--mission", mission, "for example 30d, 12h") if mission is not None else None
-    )
+    period_s = None if period is None else parse_duration_option("--mission", period, "for example 30d, 12h")
     start = time.perf_counter()
     with errors_as_options(), show_activity("solving the fault trees"):
         analyse = Availability if share is None else partial(MonthlyAvailability, objective=share)
-        result = analyse(topology, service, seed, mission_s=mission_s)
+        result = analyse(topology, service, seed, mission_s=period_s)
     if as_json:
         _print_json(topology, result, share, time.perf_counter() - start)
     else:
         closing = [] if verbose else [_show_causes(result)]
-        print_result({}, as_json=False, text=format_result(result, verbose=verbose, closing=closing))
+        print_text(format_result(result, verbose=verbose, closing=closing))
 
 
 def _print_json(topology: Topology, result: Availability, objective: float | None, elapsed_s: float) -> None:
@@ -119,7 +118,7 @@ def _print_json(topology: Topology, result: Availability, objective: float | Non
     if len(services) > _MAX_INDENTED_SERVICES:
         print_unwrapped(json.dumps(document))
     else:
-        print_result(document, as_json=True, text="")
+        print_json(document)
 
 
 def _show_causes(result: Availability) -> str:

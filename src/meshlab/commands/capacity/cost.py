@@ -17,9 +17,9 @@ from meshlab.commands.output import (
     load_topology,
     print_result,
     show_activity,
-    table,
 )
 from meshlab.commands.screen import format_result
+from meshlab.views.text_table import text_table
 
 
 def cost(
@@ -61,5 +61,5 @@ def cost(
         closing.append("Supply prices with --prices FILE, a CSV with the columns item, price and unit.")
     if sources:
         rows = [[cost_item(item["item"]), describe(item["source"], urls=True)] for item in bill["items"]]
-        closing += ["", table("", ["item", "source"], rows)]
+        closing += ["", text_table("", ["item", "source"], rows)]
     print_result(bill, as_json, format_result(result, verbose=verbose or sources, closing=closing))

@@ -3,12 +3,13 @@
 A cluster has "N+1" capacity while its workloads still fit after the loss of any one node, host or zone.
 """
 
+import time
 from typing import Annotated
 
 import typer
 
 from meshlab.commands.capacity import inputs, search
-from meshlab.commands.output import Json, Seed, Spec, Verbose, load_topology, print_result
+from meshlab.commands.output import Json, Seed, Spec, Verbose, load_topology, print_json, print_text
 from meshlab.commands.screen import format_result
 
 
@@ -21,7 +22,7 @@ def explore(
     most: search.MaxLatency = None,
     load: search.Load = 0,
     service: search.Service = "",
-    on: search.ReferenceDate = "",
+    on: search.ReferenceDate = None,
     samples: Annotated[int, typer.Option(min=100, help="number of Monte Carlo samples per design")] = 20_000,
     seed: Seed = 0,
     as_json: Json = False,
@@ -43,8 +44,6 @@ def explore(
     chains gets a default set of dimensions, and the cheapest change of workers that keeps N+1 capacity.
     `--vary voters=all` compares the placements of the control plane across sites.
     """
-    import time
-
     topology = search.attach_inputs(
         load_topology(spec),
         on,
@@ -71,8 +70,7 @@ def explore(
         scheduler=scheduler,
         log_progress=verbose or as_json,
     )
-    document = (
-        {**comparison.to_dict(), "seed": seed, "elapsed_s": time.perf_counter() - start} if as_json else None
-    )
-    text = "" if as_json else format_result(comparison, verbose=verbose)
-    print_result(document, as_json, text)
+    if as_json:
+        print_json({**comparison.to_dict(), "seed": seed, "elapsed_s": time.perf_counter() - start})
+    else:
+        print_text(format_result(comparison, verbose=verbose))

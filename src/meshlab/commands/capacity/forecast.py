@@ -5,35 +5,25 @@ A cluster has "N+1" capacity while its workloads still fit after the loss of any
 
 import time
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
 from meshlab.base.errors import InputError
-from meshlab.commands.capacity.inputs import (
-    Growth,
-    Headers,
-    Prices,
-    Prometheus,
-    Requirements,
-    Selector,
-    Usage,
-    build_prometheus_client,
-)
-from meshlab.commands.capacity.search import Budget, ReferenceDate, attach_inputs, parse_horizon
+from meshlab.commands.capacity import inputs, search
 from meshlab.commands.output import (
     Json,
     Samples,
     Seed,
     Spec,
     Verbose,
-    ensure_writable,
+    check_plot_file,
     errors_as_options,
     load_topology,
-    open_output,
     parse_duration_option,
     print_result,
     progress_bar,
+    write_figure,
 )
 from meshlab.commands.screen import format_result
 
@@ -43,15 +33,15 @@ def capacity(
     more: Annotated[
         list[Path] | None, typer.Argument(metavar="[FILE]...", help="further files for --usage")
     ] = None,
-    horizon: Annotated[str, typer.Option("--horizon", help="forecast period, such as 24mo or 3y")] = "24mo",
-    on: ReferenceDate = "",
-    usage: Usage = None,
-    prometheus: Prometheus = None,
-    headers: Headers = None,
-    selector: Selector = "",
-    history: Annotated[str, typer.Option("--history", help="period to read from Prometheus")] = "30d",
-    growth: Growth = None,
-    requirements: Requirements = None,
+    horizon: search.ForecastPeriod = "24mo",
+    on: search.ReferenceDate = None,
+    usage: inputs.Usage = None,
+    prometheus: inputs.Prometheus = None,
+    headers: inputs.Headers = None,
+    selector: inputs.Selector = "",
+    history: inputs.History = "30d",
+    growth: inputs.Growth = None,
+    requirements: inputs.Requirements = None,
     plot: Annotated[
         Path | None, typer.Option("--plot", metavar="FILE", help="save the forecast as PNG, SVG or PDF")
     ] = None,
@@ -59,33 +49,30 @@ def capacity(
     seed: Seed = 0,
     as_json: Json = False,
     verbose: Verbose = False,
-    prices: Prices = None,
-    budget: Budget = None,
+    prices: inputs.Prices = None,
+    budget: search.Budget = None,
     schedule: Annotated[
         bool, typer.Option("--schedule", help="plan the purchases also for more than 100 nodes")
     ] = False,
 ) -> None:
     """Forecast when N+1 ends and what to order. Example: `meshlab capacity cluster.yaml --horizon 24mo`"""
     from meshlab.api.analysis.capacity import Capacity
-    from meshlab.model.reference_date import parse_date_option, today
+    from meshlab.model.reference_date import today
 
     if more and not usage:
         raise InputError.single(
             more[0], "unexpected extra argument", "put --usage before files of measurements"
         )
-    if plot and plot.suffix.lower() not in (".png", ".svg", ".pdf"):
-        raise InputError.single(plot, "unknown image format", "use .png, .svg or .pdf")
-    ensure_writable(plot)
+    check_plot_file(plot)
     topology = load_topology(spec)
-    day = parse_date_option("--on", on)
-    horizon_s = parse_horizon(horizon)
+    horizon_s = search.parse_horizon(horizon)
     history_s = parse_duration_option("--history", history, "for example 90d")
     start = time.perf_counter()
     # The tables come first, so that measured rates replace their estimates.
-    topology = attach_inputs(topology, on, prices=prices, growth=growth, requirements=requirements)
-    client = build_prometheus_client(prometheus, headers)
+    topology = search.attach_inputs(topology, on, prices=prices, growth=growth, requirements=requirements)
+    client = inputs.build_prometheus_client(prometheus, headers)
     files = [*(usage or ()), *(more or ())]
-    topology = attach_inputs(
+    topology = search.attach_inputs(
         topology, on, usage=files, prometheus=client, selector=selector, history=history_s
     )
     with errors_as_options(), progress_bar("forecasting") as progress:
@@ -93,7 +80,7 @@ def capacity(
             topology,
             horizon_s,
             1.0,
-            day or today(),
+            on or today(),
             samples=samples,
             seed=seed,
             progress=progress,
@@ -102,9 +89,7 @@ def capacity(
         )
         document = result.to_dict() | {"elapsed_s": time.perf_counter() - start}
     if plot:
-        figure: Any = result.plot()
-        with open_output(plot) as draft:
-            figure.savefig(draft, dpi=150)
+        write_figure(plot, result.plot())
     closing = []
     if result.coverage.missing and not document["advice"]:
         closing = ["Next: read the whole cluster with `meshlab init --from-cluster`."]

@@ -30,6 +30,7 @@ Prometheus = Annotated[
     str | None,
     typer.Option("--prometheus", metavar="URL", help="read measurements from this Prometheus server"),
 ]
+History = Annotated[str, typer.Option("--history", help="period to read from Prometheus")]
 Selector = Annotated[
     str,
     typer.Option("--selector", metavar="LABEL=VALUE", help="use only one cluster's series: cluster=prod"),

@@ -17,19 +17,19 @@ from meshlab.commands.output import (
     Seed,
     Spec,
     Verbose,
-    ensure_writable,
+    check_plot_file,
     errors_as_options,
     load_topology,
-    open_output,
     parse_duration_option,
     print_notice,
     print_result,
     progress_bar,
     show_activity,
     split_list_option,
-    table,
+    write_figure,
 )
 from meshlab.commands.screen import format_result
+from meshlab.views.text_table import text_table
 
 if TYPE_CHECKING:
     from meshlab.api.analysis.latency import Latencies, Payload, ScenarioLatency
@@ -58,10 +58,10 @@ def latency(
         list[str] | None,
         typer.Option("--without", metavar="NAMES", help="comma-separated components to treat as down"),
     ] = None,
-    stretch: Annotated[
+    control_plane_rtt: Annotated[
         str, typer.Option("--control-plane-rtt", help="assumed RTT between control-plane nodes, e.g. 90ms")
     ] = "",
-    away: Annotated[
+    worker_rtt: Annotated[
         str, typer.Option("--worker-rtt", help="assumed RTT from workers to the control plane, e.g. 90ms")
     ] = "",
     relay: Annotated[
@@ -90,11 +90,11 @@ def latency(
     from meshlab.api.analysis.scenario_arguments import build_scenario
     from meshlab.simulate.latency import REQUESTS, choices, stretch_topology, tunnel_cost
 
-    _check_plot_file(plot)
+    check_plot_file(plot)
     original_topology = load_topology(spec)
     round_trips_s = {
-        "masters": _parse_round_trip("--control-plane-rtt", stretch),
-        "workers": _parse_round_trip("--worker-rtt", away),
+        "masters": _parse_round_trip("--control-plane-rtt", control_plane_rtt),
+        "workers": _parse_round_trip("--worker-rtt", worker_rtt),
     }
     topology = stretch_topology(original_topology, **round_trips_s)
     failed_names = split_list_option(without)
@@ -173,19 +173,9 @@ def _print_answer(
     result: Latencies | ScenarioLatency, document: dict[str, Any], text: str, plot: Path | None, as_json: bool
 ) -> None:
     if plot:
-        figure: Any = result.plot()
-        with open_output(plot) as draft:
-            figure.savefig(draft, dpi=150, format=plot.suffix[1:].lower())
+        write_figure(plot, result.plot())
         print_notice(f"wrote {plot}")
     print_result(document, as_json, text)
-
-
-def _check_plot_file(plot: Path | None) -> None:
-    if plot and plot.suffix.lower() not in (".png", ".svg", ".pdf"):
-        raise InputError.single(
-            "--plot", f"cannot tell the format of {plot}", "end it with .png, .svg or .pdf"
-        )
-    ensure_writable(plot)
 
 
 def _split_payload(text: str) -> Payload | None:
@@ -246,7 +236,7 @@ def _format_timer_choices(group: str, candidates: tuple[Choice, ...]) -> str:
         "spurious elections per day",
         "",
     ]
-    return table(f"{group} timeouts", columns, rows)
+    return text_table(f"{group} timeouts", columns, rows)
 
 
 def _format_latencies(

@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 
 from meshlab.base.environment.clock import today
+from meshlab.base.errors import InputError, Problem
 from meshlab.commands.capacity import inputs, search
 from meshlab.commands.output import (
     Json,
@@ -42,7 +43,7 @@ def report(
     least: search.MinAvailability = None,
     most: search.MaxLatency = None,
     service: search.Service = "",
-    on: search.ReferenceDate = "",
+    on: search.ReferenceDate = None,
     samples: Samples = 20_000,
     seed: Seed = 0,
     author: Annotated[str, typer.Option("--author", help="author shown in the report's header")] = "",
@@ -68,7 +69,6 @@ def report(
     from meshlab.api.analysis.report import CapacityReport
     from meshlab.capacity.report import Signature
     from meshlab.capacity.report.text import format_summary
-    from meshlab.model.reference_date import parse_date_option
     from meshlab.simulate.paths.hops import replace_infinities
     from meshlab.views.plots.plan_files import check_output
 
@@ -119,7 +119,7 @@ def report(
             growth=growth,
             load=load,
             budget=budget,
-            day=parse_date_option("--on", on),
+            day=on,
             spec_name=spec.name,
             overwrite=overwrite,
             signature=Signature(today(), author),
@@ -148,8 +148,6 @@ def report(
 
 def _require_vary_for_limits(vary: list[str] | None, limits: dict[str, object]) -> None:
     """Reject design limits without ``--vary``, because they would have no effect."""
-    from meshlab.base.errors import InputError, Problem
-
     passed_options = [option for option, value in limits.items() if value not in (None, [], "")]
     if passed_options and not vary:
         hint = "add --vary all, or --vary masters=3,5"

@@ -24,11 +24,11 @@ def rightsize(
     prometheus: inputs.Prometheus = None,
     headers: inputs.Headers = None,
     selector: inputs.Selector = "",
-    history: Annotated[str, typer.Option("--history", help="period to read from Prometheus")] = "30d",
+    history: inputs.History = "30d",
     horizon: Annotated[
         str, typer.Option("--horizon", help="how long the smaller cluster must keep N+1")
     ] = "90d",
-    on: search.ReferenceDate = "",
+    on: search.ReferenceDate = None,
     prices: inputs.Prices = None,
     growth: inputs.Growth = None,
     patches: Annotated[
@@ -40,7 +40,7 @@ def rightsize(
 ) -> None:
     """Recommend requests and fewer nodes. Example: `meshlab rightsize cluster.yaml`"""
     from meshlab.api.analysis.savings import Rightsizing
-    from meshlab.model.reference_date import parse_date_option, today
+    from meshlab.model.reference_date import today
 
     horizon_s = search.parse_horizon(horizon)
     topology = search.attach_inputs(
@@ -54,7 +54,7 @@ def rightsize(
         growth=growth,
     )
     with progress_bar("looking for savings") as progress:
-        result = Rightsizing(topology, horizon_s, parse_date_option("--on", on) or today(), progress)
+        result = Rightsizing(topology, horizon_s, on or today(), progress)
     document = result.to_dict() | {"files": list(map(str, result.export(patches))) if patches else []}
     closing = []
     if patches:
@@ -71,17 +71,15 @@ def headroom(
         typer.Argument(metavar="[WORKLOAD]...", help="by default, every Deployment and StatefulSet"),
     ] = None,
     usage: inputs.Usage = None,
-    on: search.ReferenceDate = "",
+    on: search.ReferenceDate = None,
     as_json: Json = False,
     verbose: Verbose = False,
 ) -> None:
     """Count how many more replicas fit. Example: `meshlab headroom cluster.yaml`"""
     from meshlab.api.analysis.savings import ReplicaHeadroom
-    from meshlab.model.reference_date import parse_date_option, today
+    from meshlab.model.reference_date import today
 
     topology = search.attach_inputs(load_topology(spec), on, usage=usage)
     with progress_bar("adding replicas") as progress:
-        result = ReplicaHeadroom(
-            topology, workloads or (), parse_date_option("--on", on) or today(), progress
-        )
+        result = ReplicaHeadroom(topology, workloads or (), on or today(), progress)
     print_result(result.to_dict(), as_json, format_result(result, verbose=verbose))

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
+from datetime import date
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -22,6 +24,13 @@ if TYPE_CHECKING:
 ALL_DIMENSIONS = "all"
 """As the only value of ``--vary``, selects the default set of applicable dimensions."""
 
+
+def _parse_day(text: str) -> date | None:
+    from meshlab.model.reference_date import parse_date_option
+
+    return parse_date_option("--on", text)
+
+
 Vary = Annotated[
     list[str] | None,
     typer.Option(
@@ -36,6 +45,7 @@ Vary = Annotated[
 Horizon = Annotated[
     str, typer.Option("--horizon", help="no resource may run out within this period: 24mo, 3y")
 ]
+ForecastPeriod = Annotated[str, typer.Option("--horizon", help="forecast period, such as 24mo or 3y")]
 Budget = Annotated[float | None, typer.Option("--budget", min=0, help="maximum median cost in USD per month")]
 MinAvailability = Annotated[
     list[str] | None,
@@ -50,7 +60,8 @@ MaxLatency = Annotated[
     ),
 ]
 ReferenceDate = Annotated[
-    str, typer.Option("--on", metavar="DAY", help="evaluate as of YYYY-MM-DD (default: today)")
+    date | None,
+    typer.Option("--on", metavar="DAY", parser=_parse_day, help="evaluate as of YYYY-MM-DD (default: today)"),
 ]
 Service = Annotated[str, typer.Option("--service", help="compare designs by this service's downtime alone")]
 Load = Annotated[
@@ -67,21 +78,18 @@ def parse_horizon(horizon: str) -> float:
     return parse_duration_option("--horizon", horizon, "for example 24mo, 3y, 90d")
 
 
-def attach_inputs(topology: Topology, reference_date: str, **inputs: Any) -> Topology:
+def attach_inputs(topology: Topology, day: date | None, **inputs: Any) -> Topology:
     """Attach the tables and measurements that the command line names."""
     from meshlab.capacity.inputs import with_inputs
-    from meshlab.model.reference_date import parse_date_option
 
     with progress_bar("reading inputs") as progress:
-        return with_inputs(
-            topology, day=parse_date_option("--on", reference_date), progress=progress, **inputs
-        )
+        return with_inputs(topology, day=day, progress=progress, **inputs)
 
 
 def run_search(
     topology: Topology,
     vary: Sequence[str] | None,
-    reference_date: str,
+    day: date | None,
     *,
     log_progress: bool = True,
     **options: Any,
@@ -90,10 +98,7 @@ def run_search(
 
     Without `log_progress`, it only shows a status line on a terminal.
     """
-    import time
-
     from meshlab.api.analysis.explore import search_designs
-    from meshlab.model.reference_date import parse_date_option
 
     show = print_notice if log_progress else update_status_line
     last_printed = time.perf_counter()
@@ -107,7 +112,6 @@ def run_search(
             show(f"{'design' if vary else 'step'} {done + 1} of {count}: {name}" if is_design else name)
 
     dimension_values = [] if not vary or list(vary) == [ALL_DIMENSIONS] else vary
-    day = parse_date_option("--on", reference_date)
     try:
         with errors_as_options():
             return search_designs(topology, dimension_values, day=day, progress=progress, **options)

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import json
 import sys
-from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
@@ -28,18 +27,10 @@ if TYPE_CHECKING:
     from meshlab.validation.experiment import Experiment
 
 
-class ValidatedSystem(StrEnum):
-    """The systems that can be compared with their models."""
-
-    etcd = "etcd"
-    vault = "vault"
-    mesh = "mesh"
-    api = "api"
-
-
 def validate(
     system: Annotated[
-        ValidatedSystem, typer.Argument(help="system to compare with its model: etcd, vault, mesh, api")
+        Literal["etcd", "vault", "mesh", "api"],
+        typer.Argument(help="system to compare with its model: etcd, vault, mesh, api"),
     ],
     members: Annotated[int | None, typer.Option(help="number of Raft voters (default: 3)")] = None,
     link_delay: Annotated[str, typer.Option(help="one-way delay between members, such as 10ms")] = "0s",
@@ -92,7 +83,7 @@ def validate(
     from meshlab.validation.tables import COLUMNS, format_answer, format_notes, format_rows
 
     experiment = build_experiment(
-        system.value,
+        system,
         members=members,
         link_delay=link_delay,
         jitter=jitter,

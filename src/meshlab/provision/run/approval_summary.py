@@ -73,8 +73,10 @@ def describe_duration(plan: Plan, topology: Topology) -> str:
 
 def format_preview_title(plan: Plan) -> str:
     """Name a plan that was not compared with a live cluster. Which of its steps change something is unknown."""
-    mode = "" if is_workloads_plan(plan) else f", {plan.mode} mode"
-    return f"{plan.name} (offline preview{mode}): {len(plan)} steps"
+    purpose = plan.name[0].lower() + plan.name[1:]
+    if not is_workloads_plan(plan):
+        purpose += " through Omni" if plan.mode == "omni" else " in direct mode"
+    return f"The plan to {purpose} has {len(plan)} steps, and this offline preview runs none of them"
 
 
 def format_cautions(plan: Plan) -> list[str]:

@@ -150,7 +150,7 @@ def test_a_larger_ephemeral_limit_does_not_displace_user_volumes(cluster, contex
 
 
 def test_the_plan_names_the_volumes_that_stay_unencrypted(cluster: Topology, target: Target) -> None:
-    from meshlab.commands.bringup.plan_text import format_approval_notices
+    from meshlab.provision.notices import format_approval_notices
 
     encrypted = cluster.with_component(replace(cluster.orchestrator, disk_encryption=True))
     before, after = (
