@@ -1,6 +1,7 @@
 """Locate the credentials in a command line, whether it is plain text or a JSON or YAML list of arguments."""
 
 import re
+from typing import NamedTuple
 
 from meshlab.base.masking.kubernetes import MAX_SECRET_BYTES, Span
 from meshlab.base.masking.vocabulary import CREDENTIAL_WORDS
@@ -43,12 +44,20 @@ _QUOTED_LOGIN_PATTERN = re.compile(rb"(?:\\*[\"']:(?=[^\s\[{])|(?<=:)(?=\\*[\"']
 """The rest of a login whose parts are quoted separately, as in ``"user":'password'``."""
 
 
-def list_arguments(command: re.Match[bytes]) -> list[tuple[bytes, int, int]]:
-    """Return the text, start and end of each argument, without its outer quotes, up to the next command."""
+class Argument(NamedTuple):
+    """An argument of a command, and its range in the text."""
+
+    text: bytes
+    start: int
+    end: int
+
+
+def list_arguments(command: re.Match[bytes]) -> list[Argument]:
+    """Return each argument, without its outer quotes, up to the next command."""
     position = command.start("secret")
     limit = position + MAX_SECRET_BYTES
     pattern = _LIST_ITEM_PATTERN if command["secret"] in b"\"'" else _SHELL_WORD_PATTERN
-    arguments: list[tuple[bytes, int, int]] = []
+    arguments: list[Argument] = []
     while len(arguments) < _MAX_ARGUMENTS and (word := pattern.match(command.string, position, limit)):
         position = word.end()
         start, end = word.span(1)
@@ -56,7 +65,7 @@ def list_arguments(command: re.Match[bytes]) -> list[tuple[bytes, int, int]]:
             continue  # The scanner reads the command again without its escapes.
         start += word[1].startswith((b'"', b"'"))
         end -= word[1].endswith((b'"', b"'"))
-        arguments.append((command.string[start:end], start, end))
+        arguments.append(Argument(command.string[start:end], start, end))
     return arguments
 
 

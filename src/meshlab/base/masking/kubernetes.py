@@ -98,9 +98,7 @@ class _JsonScanner:
     """Scans JSON objects with a given quote sequence. Quotes are escaped if the JSON is nested in a string."""
 
     def __init__(self, quote: bytes) -> None:
-        self._string_pattern, self._key_pattern, self._pair_pattern, self._token_pattern = (
-            _compile_json_patterns(quote)
-        )
+        self._key_pattern, self._pair_pattern, self._token_pattern = _compile_json_patterns(quote)
 
     def iter_entries(self, data: bytes, offset: int) -> Iterator[_MappingEntry]:
         """Yield an object's entries, starting with the one at `offset`."""
@@ -140,7 +138,7 @@ class _JsonScanner:
 
 @lru_cache(8)
 def _compile_json_patterns(quote: bytes) -> tuple[re.Pattern[bytes], ...]:
-    """Return the patterns of a string, a key, a pair of key and string, and a token, for one quote sequence.
+    """Return the patterns of a key, a pair of key and string, and a token, for one quote sequence.
 
     A token is a nested ``"kind": "Secret"`` (the group ``secret``), a string, or a bracket or comma (``edge``).
     """
@@ -151,7 +149,7 @@ def _compile_json_patterns(quote: bytes) -> tuple[re.Pattern[bytes], ...]:
     pair = key + delimiter + rb"(?P<value>" + string_body + rb")" + delimiter + rb"\s*,?"
     secret = delimiter + rb"kind" + delimiter + rb"\s*:\s*" + delimiter + rb"Secret" + delimiter
     token = rb"(?P<secret>" + secret + rb")|" + string + rb"|(?P<edge>[\[\]{},])"
-    return tuple(re.compile(pattern, re.DOTALL) for pattern in (string, key, pair, token))
+    return tuple(re.compile(pattern, re.DOTALL) for pattern in (key, pair, token))
 
 
 def _iter_yaml_entries(data: bytes, offset: int) -> Iterator[_MappingEntry]:

@@ -23,7 +23,7 @@ _MIN_LENGTH = 16
 _MAX_ABBREVIATION_LENGTH = 12
 _MIN_COMMON_SHARE = 0.62
 _SAMPLE_BYTES = 1 << 10
-"""A longer run is judged by its start, and a longer word is not cached. One line can be a word of many megabytes."""
+"""A longer run is classified by its start, and a longer word is not cached. One line can be a word of many megabytes."""
 _WORD_CHARACTERS = (string.ascii_letters + string.digits + "_+/.~-").encode()
 _WORD_CLASSES = bytes(ord("a" if byte in _WORD_CHARACTERS else " ") for byte in range(256))
 _LONG_WORD_PATTERN = re.compile(b"a" * _MIN_LENGTH + b"a*")
@@ -110,10 +110,10 @@ def _weigh(run: bytes) -> float:
 
 def _find_generated_part(word: bytes) -> Span | None:
     """Return the range from the first to the last irregular run of a word, if they are long enough together."""
-    return (_judge_word if len(word) > _SAMPLE_BYTES else _judge_short_word)(word)
+    return (_classify_word if len(word) > _SAMPLE_BYTES else _classify_short_word)(word)
 
 
-def _judge_word(word: bytes) -> Span | None:
+def _classify_word(word: bytes) -> Span | None:
     if token := _HEX_TOKEN_PATTERN.match(word):
         return token.span("secret")
     runs = [run for run in _RUN_PATTERN.finditer(word) if is_generated_run(run[0])]
@@ -131,7 +131,7 @@ def _judge_word(word: bytes) -> Span | None:
     return (start, end) if weight >= _MIN_LENGTH or is_mixed_token else None
 
 
-_judge_short_word = lru_cache(1 << 14)(_judge_word)
+_classify_short_word = lru_cache(1 << 14)(_classify_word)
 
 
 def iter_generated_words(text: bytes) -> Iterator[int]:
