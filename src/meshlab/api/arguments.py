@@ -39,12 +39,15 @@ def explain_call_errors[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Make a function raise `CallError` if it fails because the arguments do not match its signature.
 
     The signature is examined only after a failure, so any value that works is accepted and costs nothing.
+    A failed import becomes an error that names the extra to install.
     """
 
     @wraps(function)
     def call(*args: P.args, **kwargs: P.kwargs) -> T:
         try:
             return function(*args, **kwargs)
+        except ModuleNotFoundError as error:
+            raise to_missing_extra_error(error) from None
         except (TypeError, AttributeError, ValueError) as error:
             # A traceback with only this frame means that Python refused the call itself.
             was_entered = error.__traceback__ and error.__traceback__.tb_next

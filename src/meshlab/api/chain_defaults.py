@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
+from meshlab.api.site_edits import set_gap
 from meshlab.capacity.forecast.requirements import RequirementCalculator
 from meshlab.model import Topology, Workload
 from meshlab.model.image_names import OPEN_TAG
@@ -25,8 +26,7 @@ def complete_chain(topology: Topology, entry: dict[str, Any]) -> None:
     """Fill in what the spec entry of one of the topology's chains omits, and record it in the entry's gaps."""
     for key, value, reason in _iter_defaults(topology, topology.workload(entry["name"])):
         if key not in entry:
-            gaps = [gap for gap in entry.get("gaps", ()) if not gap.startswith(f"{key}:")]
-            entry["gaps"] = [*gaps, f"{key}: not specified; {reason}"]
+            set_gap(entry, key, f"not specified; {reason}")
             if value:
                 entry[key] = value
 

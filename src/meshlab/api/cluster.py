@@ -8,18 +8,19 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Literal, Self, overload
 
 from meshlab.api import arguments
 from meshlab.api.analyses import Analyses
-from meshlab.api.arguments import Names, explain_missing_extras
+from meshlab.api.arguments import Names
 from meshlab.base.keywords import accepts_keywords
 from meshlab.model import InputError, Machine, MeshlabError, Topology
+from meshlab.model.resolved_design import mark_started
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from meshlab.api.incidents.drill import Drill
     from meshlab.api.incidents.incident import Incident
     from meshlab.api.live.binding import Binding, InitialClusterState
@@ -33,6 +34,11 @@ if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.provision.media import BootMedia
     from meshlab.provision.plan.builder import Mode
+
+_TRIAGE_OPTIONS = (
+    *("about", "alert", "baseline", "at", "since", "until"),
+    *("timezone", "year", "aliases", "rules", "store", "seed"),
+)
 
 
 class NotBound(MeshlabError):
@@ -87,21 +93,24 @@ class Cluster(Analyses):
         Parameters
         ----------
         target
-            ``"embedded"``, a `Target` or a target file.
+            ``"embedded"``, a `Target` or a target file. Together with clients it supplies the state directory and the
+            network paths, but not its AWS profile or credential files.
         aws
-            A ``boto3.Session``.
+            A ``boto3.Session``. It is used in the spec's region, or in its own if the spec has none.
         talos
-            The path of a talosconfig, or ``(path, context)``.
+            The path of a talosconfig, or ``(path, context)``. One issued by Omni also needs `omni`.
         kubernetes
             The path of a kubeconfig, ``(path, context)`` or a ``kubernetes.client.ApiClient``.
         vault
             An ``hvac.Client``.
         omni
-            A service account key, or ``(url, key)``.
+            A service account key, or ``(url, key)``. The URL defaults to the spec's orchestrator endpoint.
         state_dir
-            Where plans keep their journal and encrypted secrets. Reads do not need it.
+            Where plans keep their journal and encrypted secrets. Reads do not need it. With clients alone, the default
+            is ``$MESHLAB_STATE/bound``.
         state
             ``"s3://bucket/prefix"``, to share that state with a team, or a mapping like ``state`` in a target file.
+            The bucket is reached with `aws`, or else with boto3's default credentials.
 
         Raises
         ------
@@ -115,11 +124,10 @@ class Cluster(Analyses):
         >>> isinstance(live, meshlab.Cluster)
         True
         """
-        clients = {"aws": aws, "talos": talos, "kubernetes": kubernetes, "vault": vault, "omni": omni}
-        with explain_missing_extras():
-            from meshlab.api.live.binding import bind
+        from meshlab.api.live.binding import bind
 
-            binding = bind(self._validated_topology, target, state_dir=state_dir, state=state, **clients)
+        clients = {"aws": aws, "talos": talos, "kubernetes": kubernetes, "vault": vault, "omni": omni}
+        binding = bind(self._validated_topology, target, state_dir=state_dir, state=state, **clients)
         return replace(self, binding=binding, captured=None)
 
     def emulate(self, *, mode: Mode | None = None, state_dir: str | Path | None = None) -> Self:
@@ -144,16 +152,15 @@ class Cluster(Analyses):
         >>> import meshlab
         >>> live = meshlab.reference().emulate()  # doctest: +SKIP
         """
-        with explain_missing_extras():
-            from meshlab.api.embedded import start
+        from meshlab.api.embedded import start
 
-            with NotebookProgressBar("Starting the embedded cluster") as bar:
-                target = start(
-                    self._validated_topology,
-                    state_dir=state_dir,
-                    mode=mode,
-                    progress=lambda text: bar.update(0, 0, text),
-                )
+        with NotebookProgressBar("Starting the embedded cluster") as bar:
+            target = start(
+                self._validated_topology,
+                state_dir=state_dir,
+                mode=mode,
+                progress=lambda text: bar.update(0, 0, text),
+            )
         return self.bind(target)
 
     def stop_emulator(self) -> None:
@@ -169,10 +176,9 @@ class Cluster(Analyses):
         >>> import meshlab
         >>> meshlab.reference().emulate().stop_emulator()  # doctest: +SKIP
         """
-        with explain_missing_extras():
-            from meshlab.api.embedded import stop
+        from meshlab.api.embedded import stop
 
-            stop(self.topology, self.binding.target if self.binding else None)
+        stop(self.topology, self.binding.target if self.binding else None)
 
     def status(self, *, timeout: float = 15.0) -> ClusterStatus:
         """Read the state of each component: ``state``, ``source`` and ``detail``. Nothing is changed.
@@ -195,12 +201,11 @@ class Cluster(Analyses):
         >>> import meshlab
         >>> meshlab.reference().emulate().status().to_frame()  # doctest: +SKIP
         """
-        with explain_missing_extras():
-            from meshlab.api.live.cluster_status import ClusterStatus
+        from meshlab.api.live.cluster_status import ClusterStatus
 
-            if self.captured is not None:
-                return ClusterStatus(self._validated_topology, self.captured)
-            return self._require_binding("status").status(self._validated_topology, timeout=timeout)
+        if self.captured is not None:
+            return ClusterStatus(self._validated_topology, self.captured)
+        return self._require_binding("status").status(self._validated_topology, timeout=timeout)
 
     def drift(self, *, timeout: float = 15.0, mode: Mode | None = None) -> DriftReport:
         """List the differences between the live systems and the design, and the skipped checks. Nothing is changed.
@@ -222,12 +227,11 @@ class Cluster(Analyses):
         >>> import meshlab
         >>> meshlab.reference().emulate().drift().to_frame()  # doctest: +SKIP
         """
-        with explain_missing_extras():
-            from meshlab.api.live.drift import detect_drift
+        from meshlab.api.live.drift import detect_drift
 
-            if self.captured is not None:
-                return detect_drift(self._validated_topology, self.captured)
-            return self._require_binding("drift").drift(self._validated_topology, timeout=timeout, mode=mode)
+        if self.captured is not None:
+            return detect_drift(self._validated_topology, self.captured)
+        return self._require_binding("drift").drift(self._validated_topology, timeout=timeout, mode=mode)
 
     @overload
     def snapshot(self, *, timeout: float = ...) -> Snapshot: ...
@@ -261,35 +265,18 @@ class Cluster(Analyses):
         from meshlab.api.snapshots import Snapshot
 
         if export is not None:
-            with explain_missing_extras():
-                return self._require_binding("snapshot").export_snapshot(self.name, export, output)
+            return self._require_binding("snapshot").export_snapshot(self.name, export, output)
         if output is not None:
             raise InputError.single("output", "applies only with export=", "call snapshot().save(path)")
         if self.captured is not None:
             return Snapshot._from_state(self.captured)
-        with explain_missing_extras(), NotebookProgressBar("Reading the cluster") as bar:
-            return Snapshot._from_state(
-                self._require_binding("snapshot").snapshot(
-                    self._validated_topology, timeout=timeout, progress=bar.update
-                )
+        with NotebookProgressBar("Reading the cluster") as bar:
+            state = self._require_binding("snapshot").snapshot(
+                self._validated_topology, timeout=timeout, progress=bar.update
             )
+        return Snapshot._from_state(state)
 
-    @accepts_keywords(
-        (
-            "about",
-            "alert",
-            "baseline",
-            "at",
-            "since",
-            "until",
-            "timezone",
-            "year",
-            "aliases",
-            "rules",
-            "store",
-            "seed",
-        )
-    )
+    @accepts_keywords(_TRIAGE_OPTIONS)
     def triage(self, *, timeout: float = 120.0, **options: Any) -> Incident:
         """Diagnose what is failing now. Reads a snapshot, and then only the logs that can explain it.
 
@@ -314,9 +301,6 @@ class Cluster(Analyses):
         >>> import meshlab
         >>> meshlab.connect().triage().causes()  # doctest: +SKIP
         """
-        from pathlib import Path
-        from tempfile import TemporaryDirectory
-
         from meshlab.api.incidents.loading import load_incident
 
         topology = self._validated_topology
@@ -325,7 +309,7 @@ class Cluster(Analyses):
             return load_incident(self.captured, topology, **options)
         binding = self._require_binding("triage")
         with TemporaryDirectory(prefix="meshlab-") as scratch:
-            with explain_missing_extras(), NotebookProgressBar("Reading the cluster") as bar:
+            with NotebookProgressBar("Reading the cluster") as bar:
                 from meshlab.api.live.triage import save_evidence
 
                 evidence = save_evidence(
@@ -374,10 +358,9 @@ class Cluster(Analyses):
 
             paths = (arguments.check_path("file", file) for file in files)
             return self._with_topology(import_design(*paths, base=self._validated_topology).topology)
-        with explain_missing_extras():
-            return self._with_topology(
-                self._require_binding("import_workloads").workloads(self._validated_topology, timeout=timeout)
-            )
+        return self._with_topology(
+            self._require_binding("import_workloads").workloads(self._validated_topology, timeout=timeout)
+        )
 
     def machine(self, name: str) -> Machine:
         """Return a machine. On a bound cluster it has ``status()``: EC2 state, Talos stage and Node condition.
@@ -422,10 +405,9 @@ class Cluster(Analyses):
         >>> meshlab.reference().emulate().doctor().ok  # doctest: +SKIP
         True
         """
-        with explain_missing_extras():
-            from meshlab.api.provisioning.doctor import run_doctor
+        from meshlab.api.provisioning.doctor import run_doctor
 
-            return run_doctor(self._validated_topology, self._require_binding("doctor").target, mode)
+        return run_doctor(self._validated_topology, self._require_binding("doctor").target, mode)
 
     def plan(
         self,
@@ -498,10 +480,9 @@ class Cluster(Analyses):
         True
         """
         options = {name: value for name, value in locals().items() if name != "self" and value is not None}
-        with explain_missing_extras():
-            from meshlab.api.provisioning.plans import plan
+        from meshlab.api.provisioning.plans import plan
 
-            return plan(self._validated_topology, self.binding.target if self.binding else None, **options)
+        return plan(self._validated_topology, self.binding.target if self.binding else None, **options)
 
     def media(
         self, output: str | Path = "media", *, approve: str | None = None, overwrite: bool = False
@@ -527,11 +508,10 @@ class Cluster(Analyses):
         >>> import meshlab
         >>> meshlab.reference().emulate(mode="omni").media(approve="apply 1a2b3c4d")  # doctest: +SKIP
         """
-        with explain_missing_extras():
-            from meshlab.api.provisioning.media import write_boot_media
+        from meshlab.api.provisioning.media import write_boot_media
 
-            target = self._require_binding("media").target
-            return write_boot_media(self._validated_topology, target, output, approve, overwrite=overwrite)
+        target = self._require_binding("media").target
+        return write_boot_media(self._validated_topology, target, output, approve, overwrite=overwrite)
 
     @accepts_keywords(("machine", "fault", "folder", "duration", "baseline"))
     def drill(self, **options: Any) -> Drill:
@@ -555,10 +535,9 @@ class Cluster(Analyses):
         >>> import meshlab
         >>> meshlab.reference().emulate().drill()  # doctest: +SKIP
         """
-        with explain_missing_extras():
-            from meshlab.api.incidents.drill import drill
+        from meshlab.api.incidents.drill import drill
 
-            return drill(self._validated_topology, self._require_binding("drill").target, **options)
+        return drill(self._validated_topology, self._require_binding("drill").target, **options)
 
     def _require_binding(self, method: str) -> Binding:
         if self.binding is None:
@@ -568,20 +547,19 @@ class Cluster(Analyses):
         return self.binding
 
     def _prepare_design(self) -> Topology:
-        with explain_missing_extras():
-            return (
-                self.binding.prepare_for_analysis(self._validated_topology)
-                if self.binding
-                else self._validated_topology
-            )
+        topology = self._validated_topology
+        return self.binding.prepare_for_analysis(topology) if self.binding else topology
 
-    def _observe_state(self, design: Topology) -> InitialClusterState | None:
+    def _prepare_observed(self) -> tuple[Topology, InitialClusterState | None]:
+        """The live state says which workloads run, whatever their `starts`."""
+        design = self._prepare_design()
         if self.captured is not None:
             from meshlab.api.live.initial_state import observe
 
-            return observe(design, self.captured)
-        with explain_missing_extras():
-            return self.binding.observe(design) if self.binding else None
+            return mark_started(design), observe(design, self.captured)
+        if self.binding:
+            return mark_started(design), self.binding.observe(design)
+        return design, None
 
     def _summarize(self) -> list[str]:
         return [*super()._summarize(), *([f"Bound to {self.binding.description}"] if self.binding else [])]

@@ -58,12 +58,12 @@ def summarize_designs(designs: Sequence[EvaluatedDesign], upgraded: Sequence[Eva
 def describe_payback(payback: Payback) -> str:
     """Name the month in which buying pays."""
     price = f'"{payback.bought}" costs {payback.usd_once:,.0f} USD once'
-    rival = f'against "{payback.rented}"'
+    alternative = f'against "{payback.rented}"'
     if math.isnan(payback.months):
-        return f"{price}. Whether buying pays {rival} is unknown, because they lack different prices"
+        return f"{price}. Whether buying pays {alternative} is unknown, because they lack different prices"
     if math.isinf(payback.months):
-        return f"{price}, and buying never pays {rival}"
-    text = f"{price}, and buying pays in month {max(math.ceil(round(payback.months, 6)), 1)} {rival}"
+        return f"{price}, and buying never pays {alternative}"
+    text = f"{price}, and buying pays in month {max(math.ceil(round(payback.months, 6)), 1)} {alternative}"
     if payback.months > payback.life_months:
         text += f", after the {payback.life_months:.0f} months that a server is expected to last"
     return text
@@ -87,22 +87,20 @@ def _rank_by_requests(designs: Sequence[EvaluatedDesign]) -> str:
     fastest = [design for design in safest if not design.chain_p99_ms > limit_ms]
     best = _find_cheapest(fastest)
     equal = "The designs are equal in failed requests"
-    if rival := _find_rival(designs, most_reliable, _get_failed_share):
-        share, other = (format_failed_share(design.failed_request_fraction) for design in (best, rival))
-        sentence = (
-            f'"{best.label}" fails the fewest requests: {share}, against {other} {_contrast(best, rival)}'
-        )
-        if worse := [change.name for change in list_request_changes(rival, best) if change.is_worse]:
+    if alternative := _find_alternative(designs, most_reliable, _get_failed_share):
+        share, other = (format_failed_share(design.failed_request_fraction) for design in (best, alternative))
+        sentence = f'"{best.label}" fails the fewest requests: {share}, against {other} {_contrast(best, alternative)}'
+        if worse := [change.name for change in list_request_changes(alternative, best) if change.is_worse]:
             sentence += f", but more requests to {format_name_list(worse)} fail"
-        return sentence + _mention_unrated(best, rival)
-    if rival := _find_rival(designs, safest, _count_flaws):
+        return sentence + _mention_unrated(best, alternative)
+    if alternative := _find_alternative(designs, safest, _count_flaws):
         shared = {finding.service for finding in best.failing_findings}
-        flaw = min(rival.failing_findings, key=lambda finding: finding.service in shared)
-        claim = f'"{best.label}" is safest, {_describe_price(best, rival)}'
-        return f'{claim}: with "{rival.label}", {describe_finding(flaw)}'
-    if rival := _find_rival(designs, fastest, lambda design: design.chain_p99_ms):
-        p99, other = (f"{format_cell(design.chain_p99_ms)} ms" for design in (best, rival))
-        return f'{equal}, and "{best.label}" is fastest: a p99 of {p99}, against {other} {_contrast(best, rival)}'
+        flaw = min(alternative.failing_findings, key=lambda finding: finding.service in shared)
+        claim = f'"{best.label}" is safest, {_describe_price(best, alternative)}'
+        return f'{claim}: with "{alternative.label}", {describe_finding(flaw)}'
+    if alternative := _find_alternative(designs, fastest, lambda design: design.chain_p99_ms):
+        p99, other = (f"{format_cell(design.chain_p99_ms)} ms" for design in (best, alternative))
+        return f'{equal}, and "{best.label}" is fastest: a p99 of {p99}, against {other} {_contrast(best, alternative)}'
     return equal + _describe_saving(designs)
 
 
@@ -119,16 +117,18 @@ def _rank_by_downtime(designs: Sequence[EvaluatedDesign]) -> str:
     for name in sorted(worst_shares, key=lambda name: (name not in applications, -worst_shares[name])):
         measure = partial(_get_unavailability, name)
         winners = _select_lowest(designs, measure)
-        if rival := _find_rival(designs, winners, measure):
+        if alternative := _find_alternative(designs, winners, measure):
             best = _find_cheapest(winners)
-            minutes, other = (format_cell(d.services[name].downtime_minutes_per_year) for d in (best, rival))
+            minutes, other = (
+                format_cell(d.services[name].downtime_minutes_per_year) for d in (best, alternative)
+            )
             claim = f'"{best.label}" has the least downtime of {name}: {minutes} minutes per year'
-            return f"{claim}, against {other} {_contrast(best, rival)}{_mention_unrated(best, rival)}"
+            return f"{claim}, against {other} {_contrast(best, alternative)}{_mention_unrated(best, alternative)}"
     return "The designs are equal in downtime" + _describe_saving(designs)
 
 
-def _contrast(best: EvaluatedDesign, rival: EvaluatedDesign) -> str:
-    return f'with "{rival.label}", {_describe_price(best, rival)}'
+def _contrast(best: EvaluatedDesign, alternative: EvaluatedDesign) -> str:
+    return f'with "{alternative.label}", {_describe_price(best, alternative)}'
 
 
 def _mention_unrated(*designs: EvaluatedDesign) -> str:
@@ -173,7 +173,7 @@ def _select_lowest(
     return [design for design in designs if not is_worse(measure(design), lowest)]
 
 
-def _find_rival(
+def _find_alternative(
     designs: Sequence[EvaluatedDesign],
     winners: Sequence[EvaluatedDesign],
     measure: Callable[[EvaluatedDesign], float],
@@ -190,15 +190,15 @@ def _find_cheapest(designs: Sequence[EvaluatedDesign]) -> EvaluatedDesign:
     return min(designs, key=lambda design: design.compute_extra_cost(designs[0]) or 0.0)
 
 
-def _describe_price(design: EvaluatedDesign, rival: EvaluatedDesign) -> str:
-    extra = design.compute_extra_cost(rival)
+def _describe_price(design: EvaluatedDesign, alternative: EvaluatedDesign) -> str:
+    extra = design.compute_extra_cost(alternative)
     if extra is None:
         return "at an unknown cost"
     if round(extra):
         price = f"for {abs(extra):,.0f} USD {'less' if extra < 0 else 'more'} per month"
     else:
         price = "at the same cost"
-    return price + _mention_unpriced(design, rival)
+    return price + _mention_unpriced(design, alternative)
 
 
 def _describe_n_plus_one(designs: Sequence[EvaluatedDesign]) -> str:

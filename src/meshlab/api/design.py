@@ -24,7 +24,7 @@ from meshlab.api.project.spec_file import (
 )
 from meshlab.api.result import finish_plot, raise_missing_attribute, shorten
 from meshlab.base.keywords import accepts_spec_keys
-from meshlab.model import Component, InputError, Link, Topology, UnknownComponent
+from meshlab.model import Component, InputError, Topology, UnknownComponent
 from meshlab.model.reference_date import resolve_date
 from meshlab.model.spec.schemas import cluster as schema
 from meshlab.model.spec.schemas.base import SpecModel
@@ -32,7 +32,6 @@ from meshlab.model.spec.schemas.component import ComponentSpec
 from meshlab.model.spec.schemas.workloads import WorkloadSpec
 from meshlab.model.spec.talos_options import without_private_patches
 from meshlab.model.tables.loading import find_table_files
-from meshlab.model.topology import get_stated_components
 
 if TYPE_CHECKING:
     import networkx as nx
@@ -40,6 +39,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
+    from meshlab.api.live.initial_state import InitialClusterState
     from meshlab.importers.interface import Gap
 
 UPDATABLE_SECTIONS: tuple[type[SpecModel], ...] = (
@@ -114,6 +114,14 @@ class Design(Topology):
         """Return a copy with another design, keeping the binding and the tables from `with_inputs`."""
         fields: dict[str, Any] = get_topology_fields(topology) | {"inputs": self.inputs}
         return replace(self, **fields)
+
+    def _prepare_design(self) -> Topology:
+        """Return the design to analyse. A bound cluster adds its running workloads."""
+        return self._validated_topology
+
+    def _prepare_observed(self) -> tuple[Topology, InitialClusterState | None]:
+        """Return the design to analyse, and the live state to start from if there is one."""
+        return self._prepare_design(), None
 
     @accepts_spec_keys(schema.MachineSpec)
     def add_machine(self, name: str, *, like: str | Component | None = None, **fields: Any) -> Self:
@@ -219,14 +227,7 @@ class Design(Topology):
         >>> cluster.links[-1].name
         'dc-1--dc-2'
         """
-        endpoints = edits.to_yaml_value([a, b])
-        call = f"add_link({endpoints[0]!r}, {endpoints[1]!r})"
-        for link in get_stated_components(self, Link):
-            if endpoints in ([link.a, link.b], [link.b, link.a]):
-                raise InputError.single(call, "this link already exists", f"use update({link.name!r}, ...)")
-        return self._with_topology(
-            edits.add(self.topology, "links", {"between": endpoints, **fields}, None, call)
-        )
+        return self._with_topology(edits.add_link(self.topology, edits.to_yaml_value([a, b]), fields))
 
     @accepts_spec_keys(WorkloadSpec)
     def add_workload(
@@ -560,10 +561,8 @@ class Design(Topology):
         from meshlab.views.topology.plot import plot_topology
 
         lines = self._summarize()
-        picture = NotebookFigure(plot_topology(self._validated_topology), lines[0])._repr_mimebundle_()[
-            "text/html"
-        ]
-        return f"{picture}<p>{'<br>'.join(map(escape, lines))}</p>"
+        figure = NotebookFigure(plot_topology(self._validated_topology), lines[0])
+        return f"{figure._repr_mimebundle_()['text/html']}<p>{'<br>'.join(map(escape, lines))}</p>"
 
     def __dir__(self) -> list[str]:
         return [name for name in super().__dir__() if name not in _ENGINE_MEMBERS]

@@ -16,6 +16,8 @@ from typing import Any
 
 from meshlab.api import machine_edits, site_edits
 from meshlab.api.edit_errors import adapt_problems
+from meshlab.api.site_edits import Entry as Entry
+from meshlab.api.site_edits import drop_gaps, set_gap
 from meshlab.api.spec_values import keep_spreads
 from meshlab.api.spec_values import to_yaml_value as to_yaml_value
 from meshlab.base.errors import Problem
@@ -40,8 +42,6 @@ from meshlab.model.spec.writing.write import to_spec_dict
 from meshlab.model.tables.loading import find_table_files
 from meshlab.model.tables.validation import COLUMNS
 from meshlab.model.topology import get_stated_components
-
-Entry = dict[str, Any]
 
 SETTINGS_SECTIONS = {"versions": "versions", "networks": "networks", "settings": "control-plane"}
 """Sections that are not components, by the name of their `Topology` attribute."""
@@ -203,6 +203,15 @@ def add(topology: Topology, section: str, fields: Entry, template_name: str | No
     return extended
 
 
+def add_link(topology: Topology, endpoints: list[str], fields: Entry) -> Topology:
+    """Add a link between two components that have none yet."""
+    context = f"add_link({endpoints[0]!r}, {endpoints[1]!r})"
+    for link in get_stated_components(topology, Link):
+        if endpoints in ([link.a, link.b], [link.b, link.a]):
+            raise InputError.single(context, "this link already exists", f"use update({link.name!r}, ...)")
+    return add(topology, "links", {"between": endpoints, **fields}, None, context)
+
+
 def add_site(topology: Topology, name: str, fields: Entry, latency: Any) -> Topology:
     """Add a site. With a `latency`, it is linked to all others."""
     spec = to_spec(topology)
@@ -241,8 +250,7 @@ def copy_site(topology: Topology, name: str, like: str, fields: Entry, latency: 
     for link in copies:
         link.pop("name", None)
         if len(set(link["between"])) > 1:  # The new site can be anywhere.
-            gaps = [gap for gap in link.get("gaps", ()) if not gap.startswith("latency:")]
-            link["gaps"] = [*gaps, f"latency: not specified; that of a link of {like} is assumed"]
+            set_gap(link, "latency", f"not specified; that of a link of {like} is assumed")
         spec["links"].append(link)
     if latency is not None and len(spec["sites"]) == 2:  # there was no link between sites to copy
         _internal, to_original, _ = site_edits.build_links(spec, name, latency)
@@ -407,7 +415,7 @@ def _update_settings(topology: Topology, name: str, changes: Entry, context: str
     stated_keys.update(*(section for section in sections if isinstance(section, dict)))
     # An import records its assumptions about the whole cluster on the API service, or else on the first site.
     for entry in (*spec.get("services", ()), *spec["sites"]):
-        entry["gaps"] = [gap for gap in entry.get("gaps", ()) if gap.partition(":")[0] not in stated_keys]
+        drop_gaps(entry, *stated_keys)
     set_fields(spec.setdefault(SETTINGS_SECTIONS[name], {}) if name in SETTINGS_SECTIONS else spec, changes)
     return validate_spec(spec, context, topology.origin)
 
@@ -433,7 +441,7 @@ def _resolve_shared_site_gap(topology: Topology, spec: Entry, machine: Entry) ->
     shared_sites = {site.name for site in topology.sites if get_gap_value(topology, site, "site")}
     for site in spec["sites"]:
         if own_site and site["name"] in shared_sites - {own_site.name}:
-            site["gaps"] = [gap for gap in site.get("gaps", ()) if gap.partition(":")[0] != "site"]
+            drop_gaps(site, "site")
 
 
 def remove(topology: Topology, names: tuple[str, ...]) -> Topology:
@@ -514,7 +522,7 @@ def set_fields(entry: Entry, changes: Entry) -> None:
             marker for marker in entry["observed"] if _is_still_observed(marker, entry, changes)
         ]
     if "gaps" in entry:
-        entry["gaps"] = [gap for gap in entry["gaps"] if gap.partition(":")[0] not in changes]
+        drop_gaps(entry, *changes)
     for key, value in changes.items():
         if value is None:
             entry.pop(key, None)

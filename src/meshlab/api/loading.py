@@ -17,7 +17,6 @@ from meshlab.api.listings import Records
 from meshlab.api.project.spec_file import find_spec, open_spec
 from meshlab.base.keywords import accepts_spec_keys
 from meshlab.capacity.inputs import with_spec_usage
-from meshlab.importers.snapshot import Snapshot
 from meshlab.model import InputError, Machine, Topology, spec
 from meshlab.model.components import Overlay, Site, Zone
 from meshlab.model.spec.schemas.cluster import MachineSpec
@@ -25,6 +24,7 @@ from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     from meshlab.importers.partial_spec import PartialSpec
+    from meshlab.importers.snapshot import Snapshot
 
 
 @arguments.explain_call_errors
@@ -50,12 +50,15 @@ def load(file: str | Path | Mapping[str, Any] | Topology | Snapshot | None = Non
     """
     if isinstance(file, Topology):
         return Cluster(**get_topology_fields(file))
-    if isinstance(file, Snapshot):
-        return _load_captured_cluster(file)
     if isinstance(file, Mapping):
         return load(
             with_spec_usage(edits.validate_spec({"meshlab": "v1", **edits.to_yaml_value(file)}, "spec"))
         )
+    if not isinstance(file, str | Path | None):
+        from meshlab.importers.snapshot import Snapshot
+
+        if isinstance(file, Snapshot):
+            return _load_captured_cluster(file)
     file = find_spec() if file is None else file
     path = _expand_home(file)
     try:
@@ -121,7 +124,7 @@ def connect(
     >>> import meshlab
     >>> meshlab.connect("~/.kube/config", context="prod").capacity()  # doctest: +SKIP
     """
-    with arguments.explain_missing_extras(), NotebookProgressBar("Reading the cluster") as bar:
+    with NotebookProgressBar("Reading the cluster") as bar:
         from meshlab.api.live.discovery import bind_running_cluster, discover
 
         empty_topology, binding = bind_running_cluster(

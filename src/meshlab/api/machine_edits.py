@@ -9,7 +9,7 @@ import ipaddress
 from itertools import chain
 from urllib.parse import urlsplit
 
-from meshlab.api.site_edits import Entry
+from meshlab.api.site_edits import Entry, set_gap
 from meshlab.model import InputError, Machine, Topology
 
 _RESERVED_ADDRESS_COUNT = 4
@@ -86,7 +86,6 @@ def assign_address(topology: Topology, entry: Entry, context: str) -> None:
             site = topology[getattr(topology[place], "site", place)]
             if getattr(site, "place", "") != "aws-region":
                 # Nothing gives a physical machine this address: a real bring-up must not contact it unconfirmed.
-                gaps = [gap for gap in entry.get("gaps", ()) if not gap.startswith("address:")]
-                entry["gaps"] = [*gaps, "address: the next free address is assumed"]
+                set_gap(entry, "address", "the next free address is assumed")
             return
     raise InputError.single(context, f"{subnet} of {place} has no free address", "use a larger subnet")

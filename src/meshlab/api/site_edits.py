@@ -18,6 +18,17 @@ _RELIABILITY_KEYS = ("fails", "fails-between", "repair")
 _ASSUMED_RATE = "fails: not specified; copied from meshlab's reference cluster"
 
 
+def drop_gaps(entry: Entry, *keys: str) -> None:
+    """Forget that the values of these keys were assumed."""
+    entry["gaps"] = [gap for gap in entry.get("gaps", ()) if gap.partition(":")[0] not in keys]
+
+
+def set_gap(entry: Entry, key: str, reason: str) -> None:
+    """Record why a key's value is assumed, in place of any earlier reason."""
+    drop_gaps(entry, key)
+    entry["gaps"].append(f"{key}: {reason}")
+
+
 def change_region(site: Entry, changes: Entry) -> dict[str, str]:
     """Drop the IDs that belong to a site's old region, and return the new name of each place named after it."""
     old, new = site.get("region"), changes.get("region")
@@ -65,8 +76,7 @@ def change_network(spec: Entry, site: Entry, network: Any) -> None:
         if "endpoint" in networks:
             networks["endpoint"] = networks["endpoint"].replace(f"//{address}:", f"//{entry['address']}:")
         if site.get("place") != "aws-region":  # a bring-up must not contact it unconfirmed
-            gaps = [gap for gap in entry.get("gaps", ()) if not gap.startswith("address:")]
-            entry["gaps"] = [*gaps, "address: the same offset in the new network is assumed"]
+            set_gap(entry, "address", "the same offset in the new network is assumed")
     range_lists = [spec.get("control-plane", {}).get("advertised-subnets", [])]
     for firewall in spec.get("firewalls", ()):
         range_lists += [rule["sources"] for rule in firewall.get("rules", ())]
@@ -96,8 +106,8 @@ def expand_uplinks(site: Entry, changes: Entry) -> Entry:
         else:
             template = existing[0] if existing else _get_reference_reliability(is_internal=False)
             entry = template | {"name": name}
-        gaps = [gap for gap in entry.get("gaps", ()) if not gap.startswith("bandwidth:")]
-        uplinks.append(entry | {"bandwidth": uplink, "gaps": gaps})
+        uplinks.append(entry | {"bandwidth": uplink})
+        drop_gaps(uplinks[-1], "bandwidth")
     return changes | {"uplinks": uplinks}
 
 

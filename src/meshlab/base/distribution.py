@@ -147,12 +147,8 @@ class Distribution:
                 return rng.exponential(self.a, size)
             case "gamma":
                 return rng.gamma(self.b, self.a / self.b, size)
-            case "triangular":
-                return (
-                    rng.triangular(self.a, self.b, self.c, size)
-                    if self.c > self.a
-                    else _sample_constant(self.a, size)
-                )
+            case "triangular" if self.c > self.a:
+                return rng.triangular(self.a, self.b, self.c, size)
             case _:
                 return _sample_constant(self.a, size)
 

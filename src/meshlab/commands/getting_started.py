@@ -91,9 +91,8 @@ def run_server(command: list[str], environment: dict[str, str]) -> int:
     sys.stderr.flush()
     if sys.platform == "win32":
         with subprocess.Popen(command, env=environment) as server:
-            signal.signal(
-                signal.SIGINT, signal.SIG_IGN
-            )  # the server receives Ctrl-C too, and needs time to stop
+            # The server receives Ctrl-C too, and needs time to stop.
+            signal.signal(signal.SIGINT, signal.SIG_IGN)
             return server.wait()
     else:
         os.execve(command[0], command, environment)

@@ -59,7 +59,7 @@ def format_result(
             text_table(f"{heading.capitalize()}:", *tabulate_frame(details[heading])) for heading in details
         ]
         closing = [*closing, *(f"\n{table}" for table in tables)]
-    else:  # One long row would leave no room on the screen for any.
+    else:  # One long row would leave no space on the screen for any.
         rows = [[shorten(cell, MAX_TEXT_LENGTH) for cell in row] for row in rows]
     if (paragraphs := result._list_paragraphs(verbose)) is not None:
         columns, rows = [], [[paragraph] for paragraph in paragraphs]

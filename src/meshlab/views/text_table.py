@@ -4,6 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 from functools import cache
+from itertools import zip_longest
 from textwrap import wrap
 
 from meshlab.base.messages.sanitize import sanitize_text
@@ -43,37 +44,24 @@ def text_table(
 
 
 def _render_grid(columns: Sequence[str], rows: Sequence[Sequence[str]], widths: Sequence[int]) -> str:
-    from io import StringIO
+    """Return the headings, a rule and the rows. A wrapped heading ends at the rule."""
+    aligners = [
+        str.rjust if _is_numeric([row[index] for row in rows]) else str.ljust for index in range(len(columns))
+    ]
 
-    from rich.box import Box
-    from rich.console import Console
-    from rich.table import Table
-    from rich.text import Text
+    def wrap_cells(cells: Sequence[str]) -> list[list[str]]:
+        return [_wrap_cell(cell, width) for cell, width in zip(cells, widths, strict=True)]
 
-    # Rich describes a box in eight lines. Only the third, the rule under the header, is drawn.
-    header_rule_box = Box("    \n    \n ── \n    \n    \n    \n    \n    \n")
-    grid = Table(box=header_rule_box, show_edge=False, pad_edge=False, padding=(0, COLUMN_GAP - 1, 0, 0))
-    for index, column in enumerate(columns):
-        is_numeric = _is_numeric([row[index] for row in rows])
-        grid.add_column(
-            Text(_wrap_cell(column, widths[index])),
-            justify="right" if is_numeric else "left",
-            width=widths[index],
-        )
+    def join(parts: Sequence[str]) -> str:
+        aligned = (align(part, width) for align, part, width in zip(aligners, parts, widths, strict=True))
+        return (" " * COLUMN_GAP).join(aligned).rstrip()
+
+    headings_upwards = zip_longest(*map(reversed, wrap_cells(columns)), fillvalue="")
+    lines = [join(parts) for parts in reversed(list(headings_upwards))]
+    lines.append("─" * (sum(widths) + COLUMN_GAP * (len(widths) - 1)))
     for row in rows:
-        grid.add_row(
-            *(Text(_wrap_cell(cell, column_width)) for cell, column_width in zip(row, widths, strict=True))
-        )
-    stream = StringIO()
-    total_width = sum(widths) + COLUMN_GAP * len(widths)
-    # In a kernel, Rich would display the table instead of writing it to the stream.
-    console = Console(
-        file=stream, width=total_width, color_system=None, legacy_windows=False, force_jupyter=False
-    )
-    console.print(grid)
-    return "\n".join(
-        line[: total_width - COLUMN_GAP].rstrip() for line in stream.getvalue().rstrip().splitlines()
-    )
+        lines += map(join, zip_longest(*wrap_cells(row), fillvalue=""))
+    return "\n".join(lines).rstrip()
 
 
 def _render_blocks(columns: Sequence[str], rows: Sequence[Sequence[str]], max_width: int) -> list[str]:
@@ -99,14 +87,15 @@ def _is_numeric(cells: Sequence[str]) -> bool:
     return bool(values) and all(_QUANTITY_PATTERN.fullmatch(cell) for cell in values)
 
 
-def _wrap_cell(text: str, max_width: int) -> str:
-    """Wrap a cell at word boundaries, keeping each number with its unit."""
+def _wrap_cell(text: str, max_width: int) -> list[str]:
+    """Return the lines of a cell, wrapped at word boundaries, keeping each number with its unit."""
     words = " ".join(
         fragment
         for word in protect_quantities(text).split(" ")
         for fragment in _split_long_word(word, max_width)
     )
-    return "\n".join(wrap(words, max_width, break_on_hyphens=False)).replace(NO_BREAK_MARKER, " ")
+    lines = wrap(words, max_width, break_on_hyphens=False) if words else []
+    return [line.replace(NO_BREAK_MARKER, " ") for line in lines] or [""]
 
 
 def _split_long_word(word: str, max_width: int) -> list[str]:
@@ -157,19 +146,13 @@ def _distribute_spare_width(
     widths = list(min_widths)
     while True:
         spare_width = max_width - sum(widths)
-        gains = [
-            (
-                (
-                    count_column_lines(index, column_width)
-                    - count_column_lines(index, column_width + extra_width)
+        gains = []
+        for index, width in enumerate(widths):
+            for extra_width in range(1, min(spare_width, full_widths[index] - width) + 1):
+                saved_lines = count_column_lines(index, width) - count_column_lines(
+                    index, width + extra_width
                 )
-                / extra_width,
-                index,
-                extra_width,
-            )
-            for index, column_width in enumerate(widths)
-            for extra_width in range(1, min(spare_width, full_widths[index] - column_width) + 1)
-        ]
+                gains.append((saved_lines / extra_width, index, extra_width))
         gain, column, extra_width = max(gains, default=(0.0, 0, 0))
         if gain <= 0:
             return widths

@@ -17,7 +17,7 @@ from meshlab.api.live.capture.kubernetes import LEASES
 from meshlab.api.live.coverage import describe_coverage_gaps
 from meshlab.api.live.groups import assess_group
 from meshlab.api.live.inventory import APP_LABEL, Inventory
-from meshlab.api.live.readings import UNKNOWN, HealthReading, assess_machine, is_silent, join_distinct
+from meshlab.api.live.readings import UNKNOWN, HealthReading, assess_machine, is_unresponsive, join_distinct
 from meshlab.base.parsing.coercion import as_number, as_string
 from meshlab.importers.configs.kubernetes.controllers import PodSet
 from meshlab.importers.snapshot import Record, Snapshot
@@ -157,7 +157,7 @@ class Assessment:
         health = self._snapshot.health(pod)
         if health.state == "up" and not self._snapshot.find("Node", "", pod.node):
             return PodHealth(UNKNOWN, "the pod's Node was not read")
-        if health.state == "up" and host and is_silent(self.inventory, host):
+        if health.state == "up" and host and is_unresponsive(self.inventory, host):
             return PodHealth(UNKNOWN, f"{host} does not respond")
         return PodHealth(health.state, health.reason)
 

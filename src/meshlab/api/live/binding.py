@@ -21,7 +21,6 @@ from meshlab.api.live.initial_state import InitialClusterState, observe, without
 from meshlab.api.live.inventory import Inventory
 from meshlab.api.live.machine import BoundMachine
 from meshlab.api.live.managed_state import read_chain_state, read_managed_state
-from meshlab.base.environment import extras
 from meshlab.base.messages.suggestions import suggest_names
 from meshlab.base.parsing.files import reject_content
 from meshlab.importers import from_snapshot
@@ -105,11 +104,8 @@ class Binding:
     def status(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> ClusterStatus:
         """Read the state of every component. Clocks, volumes and runs are read next, with a timeout of their own."""
         snapshot = self.read_state(topology, timeout=timeout)
-        if not self.stored_credentials:
-            return ClusterStatus(
-                topology, snapshot, read_chain_state(topology, self.target, snapshot, timeout)
-            )
-        return ClusterStatus(topology, snapshot, read_managed_state(topology, self.target, snapshot, timeout))
+        read = read_managed_state if self.stored_credentials else read_chain_state
+        return ClusterStatus(topology, snapshot, read(topology, self.target, snapshot, timeout))
 
     def machine(self, topology: Topology, name: str) -> BoundMachine:
         """Return a machine of the topology with a `status` method. Makes no call."""
@@ -199,33 +195,7 @@ def bind(
 ) -> Binding:
     """Bind a topology to a target, to your own clients, or to both. Makes no call and writes no file.
 
-    Parameters
-    ----------
-    target : Target, str or path, optional
-        ``"embedded"``, ``"live"`` or a target file. Together with clients it supplies the state directory and the
-        network paths, but not its AWS profile or credential files.
-    aws : boto3.Session, optional
-        Used in the spec's region, or in its own if the spec has none.
-    talos : path or (path, context), optional
-        A talosconfig. One issued by Omni also needs `omni`.
-    kubernetes : path, (path, context) or kubernetes.client.ApiClient, optional
-        A kubeconfig, a client, or an API object such as ``CoreV1Api``.
-    vault : hvac.Client, optional
-    omni : str, (url, key) or OmniClient, optional
-        A service account key. The URL defaults to the spec's orchestrator endpoint.
-    state_dir : path, optional
-        Where plans keep their journal and secret store. Default with clients alone: ``$MESHLAB_STATE/bound``.
-    state : str or mapping, optional
-        The bucket of a team's shared state. It is reached with `aws`, or else with boto3's default credentials.
-
-    Raises
-    ------
-    BindError
-        Nothing was given, or an argument has the wrong type.
-    NoTarget, InputError
-        The target or the talosconfig does not exist or is invalid.
-    MissingExtra
-        Reading the talosconfig or the Omni key needs ``meshlab[live]``.
+    `Cluster.bind` describes the arguments.
 
     Examples
     --------
@@ -239,17 +209,14 @@ def bind(
     base_target = _resolve_target(topology, target, directory)
     base_target = replace(base_target, state=_resolve_state(state, base_target))
     require_own_directory(base_target, topology.name)
-    try:
-        account, endpoint = arguments.resolve_omni_access(omni, base_target.omni_endpoint)
-        clients = Clients(
-            aws=arguments.check_aws_session(aws),
-            talos=arguments.load_talosconfig(talos),
-            kubernetes=arguments.resolve_kubernetes_client(kubernetes),
-            vault=arguments.check_vault_client(vault),
-            omni=account,
-        )
-    except ModuleNotFoundError as error:
-        raise extras.to_missing_extra_error(error) from None
+    account, endpoint = arguments.resolve_omni_access(omni, base_target.omni_endpoint)
+    clients = Clients(
+        aws=arguments.check_aws_session(aws),
+        talos=arguments.load_talosconfig(talos),
+        kubernetes=arguments.resolve_kubernetes_client(kubernetes),
+        vault=arguments.check_vault_client(vault),
+        omni=account,
+    )
     if not clients.systems:
         if target is None:
             raise arguments.BindError(

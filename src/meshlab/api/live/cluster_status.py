@@ -95,7 +95,7 @@ class ClusterStatus(Status):
         warnings = self.format_warnings(PlanRequest.format_call)
         self._leading_note_count = len(warnings)  # They appear above the table.
         if any(group.name in self.failing_services for group in topology.raft_groups):
-            # A restore needs the names of the backups, and an outage leaves no room for them below the table.
+            # A restore needs the names of the backups, and an outage leaves no space for them below the table.
             self._leading_note_count += len(self._describe_backups(PlanRequest.format_call))
         problems = []
         if self.unreadable_systems and not self._awaits_bring_up:

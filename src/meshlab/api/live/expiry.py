@@ -8,47 +8,33 @@ from meshlab.live.kubeconfig import Kubeconfig
 from meshlab.live.secret import Secret
 from meshlab.live.talos.pki import RENEWAL_WINDOW, expiry, get_renewal_time
 from meshlab.live.talos.talosconfig import Talosconfig
-from meshlab.live.target import Target
-from meshlab.model import Topology
 from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
-from meshlab.provision.state.secret_store import SecretStore, SecretStoreError
+from meshlab.provision.state.secret_store import SecretStore
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.secrets import VAULT_CERTIFICATE, decode_key_pair
-from meshlab.provision.systems.session import open_context
 
 
-def read_vault_certificate_dates(topology: Topology, target: Target) -> dict[str, str] | None:
+def read_vault_certificate_dates(store: SecretStore) -> dict[str, str] | None:
     """Return the expiry and renewal dates of Vault's certificate, or None if it is not stored."""
-    with open_context(target, topology.name) as context:
-        try:
-            key_pair = context.secret_store.get(VAULT_CERTIFICATE)
-        except SecretStoreError:
-            return None
+    key_pair = store.get(VAULT_CERTIFICATE)
     if key_pair is None:
         return None
     pem = decode_key_pair(key_pair).certificate
     return _format_dates(expiry(pem), get_renewal_time(pem))
 
 
-def read_ca_expiry_dates(topology: Topology, target: Target) -> dict[str, str]:
+def read_ca_expiry_dates(context: OperationContext) -> dict[str, str]:
     """Return the expiry dates of the Talos and Kubernetes CAs; empty if they are not stored."""
-    with open_context(target, topology.name) as context:
-        try:
-            if TALOS_SECRETS not in context.secret_store:
-                return {}
-            bundle = context.connections.talos_secrets
-        except SecretStoreError:
-            return {}
+    if TALOS_SECRETS not in context.secret_store:
+        return {}
+    bundle = context.connections.talos_secrets
     ca_by_system = {"talos": bundle.os, "kubernetes": bundle.kubernetes}
     return {system: f"{expiry(ca.certificate):%Y-%m-%d}" for system, ca in ca_by_system.items()}
 
 
-def read_credential_dates(topology: Topology, target: Target) -> dict[str, str] | None:
+def read_credential_dates(store: SecretStore) -> dict[str, str] | None:
     """Return the expiry and renewal dates of the first Talos or Kubernetes credential to expire, if any."""
-    with open_context(target, topology.name) as context:
-        try:
-            expiries = _read_credential_expiries(context.secret_store)
-        except SecretStoreError:
-            return None
+    expiries = _read_credential_expiries(store)
     return _format_dates(min(expiries), min(expiries) - RENEWAL_WINDOW) if expiries else None
 
 

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from meshlab.api.live.managed_state import index_replicas
 from meshlab.base.environment.clock import today
 from meshlab.base.errors import InputError
 from meshlab.importers.snapshot import Snapshot
-from meshlab.live.chains import index_replica_pods
-from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import MAINNET
 from meshlab.model.tables.expiry import find_last_day
@@ -91,7 +90,7 @@ def _find_oldest_check(topology: Topology, assessments: Iterable[ForkReadiness])
 
 def _assess_pods(topology: Topology, snapshot: Snapshot) -> Iterator[tuple[str, ForkReadiness]]:
     """Assess each client of each replica, whether or not the spec lists it."""
-    pods = index_replica_pods(pod.data for pod in snapshot.get_records("Pod") if pod.namespace == NAMESPACE)
+    pods = index_replicas(snapshot)
     rows = load_forks(topology) if pods else ()
     for (role, _), pod in pods.items():
         # Only mainnet pods can lack the label. That of a private network has a suffix.

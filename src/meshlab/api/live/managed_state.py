@@ -7,7 +7,8 @@ after an error or a timeout, which `failure` then describes.
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -110,11 +111,7 @@ def read_managed_state[ValueT](
     machines = [machine for machine in topology.machines if snapshot.covers("TalosMachine", machine.name)]
     disk_read = BackgroundRead(partial(_read_missing_disks, topology, target, machines), timeout_s)
     node_read = BackgroundRead(partial(_read_nodes, topology, target, machines), timeout_s)
-    chain_reads = _start_chain_reads(topology, target, snapshot, timeout_s)
-    peer_reads = _start_peer_reads(topology, target, snapshot, timeout_s)
-    address_read = (
-        BackgroundRead(partial(_read_addresses, topology, target), timeout_s) if chain_reads else None
-    )
+    chain_reads = _ChainReads(topology, target, snapshot, timeout_s)
     revision_read = BackgroundRead(partial(_find_state_problem, topology, target), timeout_s)
     try:
         has_state = is_managed(topology, target)
@@ -136,14 +133,13 @@ def read_managed_state[ValueT](
     if unread_machines and not disk_read.failure:
         notes.append(f"The disks of {format_name_list(unread_machines)} could not be read.")
     state_problem = finish("The state's revision", revision_read)
-    addresses = finish("The chains' addresses", address_read) if address_read else ()
-    state = ManagedState(
-        chain_addresses=addresses,
+    chains = chain_reads.finish()
+    notes += chains.notes
+    state = replace(
+        chains,
         remote_run=remote_run or "",
         node_health=node_health,
         missing_disks=missing_disks,
-        chain_sync=_finish_chain_reads(chain_reads),
-        inbound_peers=_finish_peer_reads(peer_reads),
         notes=tuple(notes),
         state_problem=state_problem or "",
         backups=backups,
@@ -168,22 +164,60 @@ def read_chain_state(
     topology: Topology, target: Target, snapshot: Snapshot, timeout_s: float
 ) -> ManagedState | None:
     """Read only the chains' lag and addresses, which need no stored state. None if the cluster has no chain replica."""
-    if not (chain_reads := _start_chain_reads(topology, target, snapshot, timeout_s)):
-        return None
-    read = BackgroundRead(partial(_read_addresses, topology, target), timeout_s)
-    peer_reads = _start_peer_reads(topology, target, snapshot, timeout_s)
-    state = ManagedState(
-        chain_sync=_finish_chain_reads(chain_reads),
-        inbound_peers=_finish_peer_reads(peer_reads),
-        chain_addresses=read.wait(),
-    )
-    notes = (f"The chains' addresses could not be read: {read.failure}",) if read.failure else ()
-    return replace(state, notes=notes)
+    return _ChainReads(topology, target, snapshot, timeout_s).finish() if index_replicas(snapshot) else None
 
 
-def _read_addresses(topology: Topology, target: Target) -> list[Address]:
-    with Connections.read_only(target, topology.name) as connections:
-        return read_addresses(connections.kubernetes)
+class _ChainReads:
+    """Reads each live replica by pod, whether or not the spec lists it. One that hangs does not delay the others.
+
+    A NetworkPolicy may block the count of inbound peers and allow reading the lag, so these are separate reads.
+    """
+
+    def __init__(self, topology: Topology, target: Target, snapshot: Snapshot, timeout_s: float) -> None:
+        self._connect = partial(Connections.read_only, target, topology.name)
+        self._down_nodes = {node.name for node in snapshot.get_records("Node") if node.health.state == "down"}
+        self._lags: dict[str, BackgroundRead[ChainSyncStatus]] = {}
+        self._peers: dict[str, BackgroundRead[int | None]] = {}
+        for (role, node), pod in index_replicas(snapshot).items():
+            name = pod["metadata"]["name"]
+            self._lags[name] = BackgroundRead(partial(self._read_lag, pod, role, node), timeout_s)
+            if node not in self._down_nodes and _get_uptime_s(pod) >= PEER_DISCOVERY_S:
+                self._peers[name] = BackgroundRead(partial(self._read_peers, role, name), timeout_s)
+        self._addresses = BackgroundRead(self._read_addresses, timeout_s) if self._lags else None
+
+    def finish(self) -> ManagedState:
+        """Wait for the reads, and return a state that has only their results."""
+        if self._addresses is None:
+            return ManagedState()
+        addresses = self._addresses.wait()
+        failure = self._addresses.failure
+        return ManagedState(
+            chain_sync={pod: read.wait() or ChainSyncStatus(lag_s=None) for pod, read in self._lags.items()},
+            inbound_peers={
+                pod: count for pod, read in self._peers.items() if (count := read.wait()) is not None
+            },
+            chain_addresses=addresses,
+            notes=(f"The chains' addresses could not be read: {failure}",) if failure else (),
+        )
+
+    def _read_lag(self, pod: Pod, role: str, node: str) -> ChainSyncStatus:
+        if node in self._down_nodes:
+            return ChainSyncStatus(lag_s=None)
+        with self._connect() as connections:
+            if download := read_download(connections.kubernetes, pod):
+                return ChainSyncStatus(lag_s=None, role=role, download=download)
+            if not _is_running(pod):
+                return ChainSyncStatus(lag_s=None, role=role, state=ReplicaState.DOWN)
+            name = pod["metadata"]["name"]
+            return measure_sync_status(connections.kubernetes, {name: role})[name]
+
+    def _read_peers(self, role: str, name: str) -> int | None:
+        with self._connect() as connections:
+            return read_inbound_peers(connections.kubernetes, role, name)
+
+    def _read_addresses(self) -> Sequence[Address]:
+        with self._connect() as connections:
+            return read_addresses(connections.kubernetes)
 
 
 def _find_state_problem(topology: Topology, target: Target) -> str | None:
@@ -197,12 +231,13 @@ def _find_state_problem(topology: Topology, target: Target) -> str | None:
 
 
 def _add_expiry_dates(state: ManagedState, topology: Topology, target: Target) -> ManagedState:
-    return replace(
-        state,
-        ca_expiry_dates=expiry.read_ca_expiry_dates(topology, target),
-        vault_certificate_dates=expiry.read_vault_certificate_dates(topology, target),
-        credential_dates=expiry.read_credential_dates(topology, target),
-    )
+    with open_context(target, topology.name) as context, suppress(SecretStoreError):
+        state = replace(state, ca_expiry_dates=expiry.read_ca_expiry_dates(context))
+        state = replace(
+            state, vault_certificate_dates=expiry.read_vault_certificate_dates(context.secret_store)
+        )
+        state = replace(state, credential_dates=expiry.read_credential_dates(context.secret_store))
+    return state
 
 
 def _read_nodes(
@@ -234,57 +269,9 @@ def _read_missing_disks(
     return {machine.name: disks for machine, disks in results if disks is not None}
 
 
-def _start_chain_reads(
-    topology: Topology, target: Target, snapshot: Snapshot, timeout_s: float
-) -> dict[str, BackgroundRead[ChainSyncStatus]]:
-    """Read each live replica by pod, whether or not the spec lists it. One that hangs does not delay the others."""
-    down_nodes = _list_down_nodes(snapshot)
-
-    def read(pod: Pod, role: str, node: str) -> ChainSyncStatus:
-        if node in down_nodes:
-            return ChainSyncStatus(lag_s=None)
-        with Connections.read_only(target, topology.name) as connections:
-            if download := read_download(connections.kubernetes, pod):
-                return ChainSyncStatus(lag_s=None, role=role, download=download)
-            if not _is_running(pod):
-                return ChainSyncStatus(lag_s=None, role=role, state=ReplicaState.DOWN)
-            name = pod["metadata"]["name"]
-            return measure_sync_status(connections.kubernetes, {name: role})[name]
-
-    return {
-        pod["metadata"]["name"]: BackgroundRead(partial(read, pod, role, node), timeout_s)
-        for (role, node), pod in _index_replicas(snapshot).items()
-    }
-
-
-def _index_replicas(snapshot: Snapshot) -> dict[tuple[str, str], Pod]:
+def index_replicas(snapshot: Snapshot) -> dict[tuple[str, str], Pod]:
     """Return the blockchain pods by (role, node)."""
     return index_replica_pods(pod.data for pod in snapshot.get_records("Pod") if pod.namespace == NAMESPACE)
-
-
-def _start_peer_reads(
-    topology: Topology, target: Target, snapshot: Snapshot, timeout_s: float
-) -> dict[str, BackgroundRead[int | None]]:
-    """Count inbound peers. A NetworkPolicy may block this and allow reading the lag, so it is separate."""
-    down_nodes = _list_down_nodes(snapshot)
-
-    def read(role: str, name: str) -> int | None:
-        with Connections.read_only(target, topology.name) as connections:
-            return read_inbound_peers(connections.kubernetes, role, name)
-
-    return {
-        pod["metadata"]["name"]: BackgroundRead(partial(read, role, pod["metadata"]["name"]), timeout_s)
-        for (role, node), pod in _index_replicas(snapshot).items()
-        if node not in down_nodes and _get_uptime_s(pod) >= PEER_DISCOVERY_S
-    }
-
-
-def _finish_peer_reads(reads: Mapping[str, BackgroundRead[int | None]]) -> dict[str, int]:
-    return {pod: count for pod, read in reads.items() if (count := read.wait()) is not None}
-
-
-def _list_down_nodes(snapshot: Snapshot) -> set[str]:
-    return {node.name for node in snapshot.get_records("Node") if node.health.state == "down"}
 
 
 def _get_uptime_s(pod: Pod) -> float:
@@ -301,7 +288,3 @@ def _is_running(pod: Pod) -> bool:
     return status.get("phase") != "Pending" and not any(
         state.keys() & {"waiting", "terminated"} for state in states
     )
-
-
-def _finish_chain_reads(reads: Mapping[str, BackgroundRead[ChainSyncStatus]]) -> dict[str, ChainSyncStatus]:
-    return {pod: read.wait() or ChainSyncStatus(lag_s=None) for pod, read in reads.items()}

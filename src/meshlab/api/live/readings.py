@@ -76,7 +76,7 @@ def assess_machine(inventory: Inventory, machine: Machine) -> HealthReading:
     return HealthReading(state, source=", ".join(known_states), detail=detail)
 
 
-def is_silent(inventory: Inventory, name: str) -> bool:
+def is_unresponsive(inventory: Inventory, name: str) -> bool:
     """Return whether a machine's Talos API is unreachable. Its Node and pods stay Ready for a while if it has died."""
     return _assess_talos(inventory, inventory.topology.machine(name))[0] == "unreachable"
 

@@ -148,11 +148,8 @@ def _fetch_container_log(connections: Connections, log: ContainerLog) -> dict[st
     if text.startswith("unable to retrieve container logs"):  # The kubelet sends this with status 200.
         raise LiveError("the container was removed before its log was read")
     name = "previous" if log.previous else "current"
-    return {
-        f"namespaces/{log.namespace}/v1/pod/{log.pod}/{log.container}/{name}.log": text.encode(
-            errors="replace"
-        )
-    }
+    file = f"namespaces/{log.namespace}/v1/pod/{log.pod}/{log.container}/{name}.log"
+    return {file: text.encode(errors="replace")}
 
 
 def _fetch_machine_log(connections: Connections, machine: Machine, log: MachineLog) -> dict[str, bytes]:

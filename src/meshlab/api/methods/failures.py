@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration, Names
-from meshlab.api.design import get_topology_fields
-from meshlab.api.methods.base import AnalysedDesign
+from meshlab.api.design import Design, get_topology_fields
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -24,7 +23,7 @@ if TYPE_CHECKING:
     from meshlab.simulate.scenario.scenario import Scenario
 
 
-class FailureMethods(AnalysedDesign):
+class FailureMethods(Design):
     """Failure analyses; see `Cluster`."""
 
     def fail(self, *components: Names) -> SteadyState:
@@ -55,9 +54,7 @@ class FailureMethods(AnalysedDesign):
 
         design, observed = self._prepare_observed()
         return SteadyState(
-            design,
-            resolve_failure_targets(self._with_topology(design), *components),
-            observed,
+            design, resolve_failure_targets(self._with_topology(design), *components), observed
         )
 
     def widget(self, folder: str | Path = ".", *, file: str | Path | None = None) -> DesignEditor[Self]:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, overload
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration, Names
-from meshlab.api.methods.base import AnalysedDesign
+from meshlab.api.design import Design
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from meshlab.simulate.scenario.scenario import Scenario
 
 
-class LatencyMethods(AnalysedDesign):
+class LatencyMethods(Design):
     """Latency analyses; see `Cluster`."""
 
     @overload

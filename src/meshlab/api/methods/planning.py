@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import warnings
 from collections.abc import Iterable, Mapping
+from numbers import Real
 from typing import TYPE_CHECKING, Any, Self
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration, Names
-from meshlab.api.methods.base import AnalysedDesign
+from meshlab.api.design import Design
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 Choices = int | str | Iterable[Any]
 
 
-class PlanningMethods(AnalysedDesign):
+class PlanningMethods(Design):
     """Capacity planning; see `Cluster`."""
 
     def with_inputs(
@@ -156,8 +157,6 @@ class PlanningMethods(AnalysedDesign):
         >>> meshlab.reference().update("worker-1", memory="64GiB").capacity(samples=200).fits
         False
         """
-        from numbers import Real
-
         from meshlab.api.analysis.capacity import Capacity
         from meshlab.capacity.inputs import with_inputs
 
@@ -356,7 +355,7 @@ class PlanningMethods(AnalysedDesign):
         """Search for the best design, and recommend one.
 
         For a cluster with chains, it varies their replicas, sites, offers, clients and proxy. With dimensions, or a
-        limit for another service, it varies those instead. Either way, it judges by failed requests, each user group's
+        limit for another service, it varies those instead. Either way, it ranks by failed requests, each user group's
         p99 and the bill, and makes no chain or service worse unless a limit requires that.
 
         Parameters

@@ -82,9 +82,8 @@ def lock_folder(folder: Path) -> Iterator[None]:
                 descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
                 stack.callback(os.close, descriptor)
                 fcntl.flock(descriptor, fcntl.LOCK_EX)
-                stack.callback(
-                    fcntl.flock, descriptor, fcntl.LOCK_UN
-                )  # A forked child shares the descriptor.
+                # Closing would not release the lock, if a forked child shares the descriptor.
+                stack.callback(fcntl.flock, descriptor, fcntl.LOCK_UN)
                 _held_locks.add(holder)
                 stack.callback(_held_locks.remove, holder)
         yield

@@ -120,7 +120,7 @@ def commit_generated(
     names = [name for name in stage.list_files() if name != index]
     digests = {name: digest_file(stage.path / name) for name in names if name not in shared}
     changed = [name for name in stage.list_changed_files() if name != index]
-    problems = stage.find_obstacles(changed)
+    problems = stage.find_blockers(changed)
     at_risk = [
         name
         for name in changed
@@ -196,7 +196,7 @@ def write_document(files: Mapping[Path, Content], *, overwrite: bool = False) ->
 
 
 def read_index(path: Path) -> dict[str, str]:
-    """Return the digests in an index. A missing or damaged index vouches for no file."""
+    """Return the digests in an index. A missing or damaged index has none."""
     try:
         entries = json.loads(path.read_bytes()).items() if path.is_file() else ()
     except AttributeError, RecursionError, ValueError:

@@ -106,7 +106,7 @@ class Stage:
         """Return the staged files that the folder lacks, or has with other content."""
         return [name for name in self.list_files() if not self._is_unchanged(name)]
 
-    def find_obstacles(self, names: Iterable[str]) -> list[Problem]:
+    def find_blockers(self, names: Iterable[str]) -> list[Problem]:
         """Return why these files cannot be replaced or removed, even with consent."""
         problems = set()
         for name in names:
@@ -132,7 +132,7 @@ class Stage:
             A file is read-only, or something else is in its place. The folder is unchanged.
         """
         written = self.list_changed_files()
-        if problems := self.find_obstacles([*written, *self._removed]):
+        if problems := self.find_blockers([*written, *self._removed]):
             raise InputError(problems)
         if not (self._work / _IGNORE_FILE).exists():  # This can happen only where folders have no lock.
             raise InputError.single(self.folder, "is being written by another command", "try again")

@@ -23,7 +23,7 @@ _MIN_LENGTH = 16
 _MAX_ABBREVIATION_LENGTH = 12
 _MIN_COMMON_SHARE = 0.62
 _SAMPLE_BYTES = 1 << 10
-"""A longer run is classified by its start, and a longer word is not cached. One line can be a word of many megabytes."""
+"""A longer run is rated by its start, and a longer word is not cached. One line can be a word of many megabytes."""
 _WORD_CHARACTERS = (string.ascii_letters + string.digits + "_+/.~-").encode()
 _WORD_CLASSES = bytes(ord("a" if byte in _WORD_CHARACTERS else " ") for byte in range(256))
 _LONG_WORD_PATTERN = re.compile(b"a" * _MIN_LENGTH + b"a*")

@@ -104,7 +104,9 @@ def _find_command_secrets(match: Match) -> list[Span]:
             operands.append(argument)
     if operands:
         spans += _find_operand_secrets(match["command"], operands)
-    return [(start, end) for start, end in spans if start < end and not is_placeholder(match.string[start:end])]
+    return [
+        (start, end) for start, end in spans if start < end and not is_placeholder(match.string[start:end])
+    ]
 
 
 def _iter_flag_values(match: Match) -> Iterator[tuple[bytes | None, Argument]]:
@@ -254,7 +256,8 @@ _PIPED_SECRET = SecretPattern(
         rb"\w+ ++(?>-[ne]{1,2} |[\\\"']*%%s[\\n\"']* )?+"  # echo -n, or printf and its format
         rb"[\\\"']*+(?!\$)(?P<secret>[^\n\"'\\|]{1,500}?)"  # a literal, not a variable
         rb"(?>\\n|[\s\\\"']){0,80}+\|(?!\|)"  # the pipe
-        rb"[\s\\]{0,80}+[^\n;&]{0,200}?%b" % _STDIN_COMMAND  # other programs, such as kubectl exec, and the CLI
+        rb"[\s\\]{0,80}+[^\n;&]{0,200}?%b"
+        % _STDIN_COMMAND  # other programs, such as kubectl exec, and the CLI
     ),
 )
 """``echo TOKEN | vault login -``."""

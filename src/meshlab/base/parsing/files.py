@@ -6,12 +6,14 @@ import select
 import stat
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
+from contextlib import closing
 from difflib import get_close_matches
 from pathlib import Path
 
 from meshlab.base.errors import InputError, Problem
-from meshlab.base.parsing.limits import TEXT_LIMITS, Limits, format_size_limit, make_limit_error
+from meshlab.base.parsing.limits import TEXT_LIMITS, Limits, make_limit_error
+from meshlab.base.units import humanize_bytes
 
 STDIN = "-"
 UTF8_HINT = 'save the file as UTF-8 ("CSV UTF-8" in Excel, `Out-File -Encoding utf8` in PowerShell)'
@@ -63,10 +65,18 @@ def iter_file_chunks(path: str | Path, limits: Limits, hint: str = "") -> Iterat
     reject_content(path)
     name = str(path)
     try:
-        if name == STDIN:
-            yield from _read_pipe(os.dup(0), name, limits)
-        else:
-            yield from _read_path(Path(path), name, limits)
+        chunks = (
+            _read_pipe(os.dup(0), name, limits) if name == STDIN else _read_path(Path(path), name, limits)
+        )
+        total_bytes = 0
+        with closing(chunks):
+            for (
+                chunk
+            ) in chunks:  # A pipe has no size, and files in /proc can be longer than their reported one.
+                total_bytes += len(chunk)
+                if total_bytes > limits.size:
+                    raise _make_size_error(name, limits, f"is larger than {humanize_bytes(limits.size)}")
+                yield chunk
     except FileNotFoundError:
         raise InputError.single(name, "no such file", hint or suggest_path(Path(path))) from None
     except IsADirectoryError:
@@ -94,14 +104,6 @@ def decode_text(data: bytes, file: str) -> str:
         raise InputError([Problem(file, line, error.start - start + 1, message, UTF8_HINT)]) from None
 
 
-def read_numbered_lines(
-    path: str | Path, limits: Limits = TEXT_LIMITS, hint: str = ""
-) -> Iterator[tuple[int, str]]:
-    """Return (line number, text) pairs. Invalid UTF-8, which is common in logs, becomes U+FFFD."""
-    text = read_bytes(path, limits, hint).decode("utf-8", errors="replace")
-    return enumerate(text.split("\n"), 1)
-
-
 def suggest_path(path: Path) -> str:
     """Return a hint for a missing file, such as a similar file name or the missing folder."""
     if re.match(r"[A-Za-z][\w+.-]+:/", str(path)):
@@ -116,7 +118,7 @@ def suggest_path(path: Path) -> str:
     return f"did you mean {path.parent / matches[0]}?" if matches else "check the path"
 
 
-def _read_path(path: Path, name: str, limits: Limits) -> Iterator[bytes]:
+def _read_path(path: Path, name: str, limits: Limits) -> Generator[bytes]:
     is_process_stream = name.startswith(_PROCESS_STREAM_PREFIXES)
     _require_regular_file(path.stat().st_mode, name, is_process_stream)
     descriptor = os.open(path, _READ_FLAGS)
@@ -127,8 +129,9 @@ def _read_path(path: Path, name: str, limits: Limits) -> Iterator[bytes]:
     try:
         _require_regular_file(file_stat.st_mode, name, is_process_stream)
         if file_stat.st_size > limits.size:
-            raise _make_size_error(name, limits, f"is {format_size_limit(file_stat.st_size)}")
-        yield from _read_to_eof(descriptor, name, limits)
+            raise _make_size_error(name, limits, f"is {humanize_bytes(file_stat.st_size)}")
+        while chunk := os.read(descriptor, _CHUNK_BYTES):
+            yield chunk
     finally:
         os.close(descriptor)
 
@@ -142,19 +145,8 @@ def _require_regular_file(mode: int, name: str, is_process_stream: bool) -> None
     raise InputError.single(name, f"is {file_type}, not a file", "specify a regular file")
 
 
-def _read_to_eof(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
-    """Yield chunks while enforcing the size limit. Files in /proc can be longer than their reported size."""
-    total_bytes = 0
-    while chunk := os.read(descriptor, _CHUNK_BYTES):
-        total_bytes += len(chunk)
-        if total_bytes > limits.size:
-            raise _make_size_error(name, limits, f"is larger than {format_size_limit(limits.size)}")
-        yield chunk
-
-
-def _read_pipe(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
+def _read_pipe(descriptor: int, name: str, limits: Limits) -> Generator[bytes]:
     """Yield chunks until the writer closes the pipe. Only waiting counts towards the time limit."""
-    total_bytes = 0
     waited_s = 0.0
     try:
         while True:
@@ -166,9 +158,6 @@ def _read_pipe(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
             chunk = os.read(descriptor, _CHUNK_BYTES)
             if not chunk:
                 return
-            total_bytes += len(chunk)
-            if total_bytes > limits.size:
-                raise _make_size_error(name, limits, f"is larger than {format_size_limit(limits.size)}")
             yield chunk
     finally:
         os.close(descriptor)
@@ -182,4 +171,4 @@ def _wait_until_readable(descriptor: int, timeout_s: float) -> bool:
 
 
 def _make_size_error(name: str, limits: Limits, message: str) -> InputError:
-    return make_limit_error(name, f"{message}; the size limit is {format_size_limit(limits.size)}", "size")
+    return make_limit_error(name, f"{message}; the size limit is {humanize_bytes(limits.size)}", "size")

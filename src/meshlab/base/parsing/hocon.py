@@ -6,6 +6,7 @@ from collections import deque
 from typing import Any, NamedTuple, NoReturn
 
 from meshlab.base.errors import InputError
+from meshlab.base.parsing.coercion import dig
 
 _MAX_DEPTH = 50
 _TOKEN_PATTERN = re.compile(
@@ -64,9 +65,7 @@ def merge_settings(earlier: Any, later: Any) -> Any:
 
 def get_setting(settings: Any, path: str) -> Any:
     """Return the value at a dotted path; None if there is none."""
-    for key in path.split("."):
-        settings = settings.get(key) if isinstance(settings, dict) else None
-    return settings
+    return dig(settings, *path.split("."))
 
 
 def _split_tokens(text: str) -> deque[_Token]:

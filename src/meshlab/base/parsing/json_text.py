@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.base.errors import InputError, Problem
-from meshlab.base.parsing.files import read_numbered_lines, read_text
+from meshlab.base.parsing.files import read_bytes, read_text
 from meshlab.base.parsing.limits import JSON_LIMITS, Limits, make_limit_error
 
 _STRING_OR_BRACKET_PATTERN = re.compile(r'"(?:[^"\\]|\\.)*"|[\[{]|[\]}]', re.DOTALL)
@@ -66,28 +66,22 @@ def read_json_lines(
         Skip an incomplete last line, as left by a writer that crashed.
     """
     limits = JSON_LIMITS.with_env_overrides()
-    pending_line: tuple[int, str] | None = None
-    for line_number, line in read_numbered_lines(path, JSON_LIMITS, hint):
-        if pending_line is not None:
-            yield from _parse_line(*pending_line, str(path), hint, limits)
-        pending_line = (line_number, line)
-    if pending_line is not None:
+    file = str(path)
+    lines = (
+        read_bytes(path, JSON_LIMITS, hint).decode(errors="replace").split("\n")
+    )  # Logs often have invalid UTF-8.
+    for number, line in enumerate(lines, 1):
+        if not line.strip():
+            continue
         try:
-            yield from _parse_line(*pending_line, str(path), hint, limits)
+            row = _parse_within_limits(line, file, hint, limits, unique=False, first_line=number)
+            if not isinstance(row, dict):
+                raise InputError.single(file, "not a JSON object", hint, number)
         except InputError:
-            if not allow_truncated:
-                raise
-
-
-def _parse_line(
-    line_number: int, line: str, file: str, hint: str, limits: Limits
-) -> Iterator[tuple[int, dict[str, Any]]]:
-    if not line.strip():
-        return
-    row = _parse_within_limits(line, file, hint, limits, unique=False, first_line=line_number)
-    if not isinstance(row, dict):
-        raise InputError.single(file, "not a JSON object", hint, line_number)
-    yield line_number, row
+            if allow_truncated and number == len(lines):
+                return
+            raise
+        yield number, row
 
 
 def _parse_within_limits(
@@ -113,7 +107,7 @@ def _parse_within_limits(
         problem = Problem(file, error.lineno - 1 + first_line, error.colno, message, hint)
         raise InputError([problem]) from None
     except _DuplicateKeyError as error:
-        key = json.dumps(error.key)
+        key = json.dumps(str(error))
         offset = text.rfind(key)
         line = (text.count("\n", 0, offset) if offset >= 0 else 0) + first_line
         raise InputError.single(file, f"duplicate key {key[:60]}", "keep one of them", line) from None
@@ -126,9 +120,7 @@ def _parse_within_limits(
 
 
 class _DuplicateKeyError(ValueError):
-    def __init__(self, key: str) -> None:
-        super().__init__(key)
-        self.key = key
+    """Its message is the key."""
 
 
 def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

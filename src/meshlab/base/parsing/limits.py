@@ -5,9 +5,10 @@ import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, fields, replace
+from functools import partial
 
 from meshlab.base.errors import InputError
-from meshlab.base.units import UnitError, humanize_bytes, humanize_duration, parse_with_unit
+from meshlab.base.units import Dimension, UnitError, humanize_bytes, humanize_duration, parse_with_unit
 
 LIMITS_ENV_VAR = "MESHLAB_LIMITS"
 """The variable that overrides the limits. ``meshlab --limits`` sets it so that runner processes inherit them."""
@@ -109,34 +110,24 @@ _OVERRIDE_EXAMPLES = {
 }
 
 
-def _parse_size(text: str) -> float:
-    return _require_positive(parse_with_unit(text, "size"), text)
-
-
-def _parse_time(text: str) -> float:
-    return _require_positive(parse_with_unit(text, "duration"), text)
-
-
-def _require_positive(value: float, text: str) -> float:
+def _parse_positive(dimension: Dimension, text: str) -> float:
+    value = parse_with_unit(text, dimension)
     if value <= 0:
         raise UnitError(f"the --limits value {text} is too small")
     return value
 
 
-def _make_integer_parser(maximum: int) -> Callable[[str], int]:
-    def read(text: str) -> int:
-        if not (text.isascii() and text.isdigit() and 0 < int(text[:20]) <= maximum):
-            raise UnitError(f"{text!r} is not an integer from 1 to {maximum}")
-        return int(text[:20])
-
-    return read
+def _parse_integer(maximum: int, text: str) -> int:
+    if not (text.isascii() and text.isdigit() and 0 < int(text[:20]) <= maximum):
+        raise UnitError(f"{text!r} is not an integer from 1 to {maximum}")
+    return int(text[:20])
 
 
 _LIMIT_PARSERS: dict[str, Callable[[str], float | int]] = {
-    "size": _parse_size,
-    "depth": _make_integer_parser(MAX_DEPTH_LIMIT),
-    "values": _make_integer_parser(10**12),
-    "time": _parse_time,
+    "size": partial(_parse_positive, "size"),
+    "depth": partial(_parse_integer, MAX_DEPTH_LIMIT),
+    "values": partial(_parse_integer, 10**12),
+    "time": partial(_parse_positive, "duration"),
 }
 
 TEXT_LIMITS = Limits()

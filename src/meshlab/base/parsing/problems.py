@@ -1,8 +1,9 @@
 """Keep the content of a file out of its parse errors."""
 
 import re
+from dataclasses import replace
 
-from meshlab.base.errors import InputError, Problem
+from meshlab.base.errors import InputError
 
 _QUOTED_TEXT_PATTERN = re.compile(r"'.*'|\".*\"")
 
@@ -13,12 +14,8 @@ def redact_parse_error(error: InputError, line_offset: int) -> InputError:
     A parser can quote a secret: to YAML, a password that begins with ``*`` is an undefined alias.
     """
     return InputError(
-        Problem(
-            problem.file,
-            problem.line + line_offset,
-            problem.column,
-            _QUOTED_TEXT_PATTERN.sub("…", problem.message),
-            problem.hint,
+        replace(
+            problem, line=problem.line + line_offset, message=_QUOTED_TEXT_PATTERN.sub("…", problem.message)
         )
         for problem in error.problems
     )

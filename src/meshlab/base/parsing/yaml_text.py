@@ -37,10 +37,7 @@ class PlainScalar(str):
     @property
     def value(self) -> Any:
         """The number, boolean or string that YAML 1.2 reads."""
-        from ruamel.yaml.nodes import ScalarNode
-
-        tag = str(_get_yaml_1_2_resolver()(ScalarNode, str(self), (True, False)))
-        return _convert_scalar(str(self), tag.removeprefix(_TAG_PREFIX))
+        return _convert_scalar(str(self), _resolve_kind(str(self)))
 
 
 def strip_positions(node: Any) -> Any:
@@ -54,9 +51,13 @@ def strip_positions(node: Any) -> Any:
 
 def is_yaml_string(word: str) -> bool:
     """Return whether YAML 1.2 reads an unquoted scalar as a string, rather than a number, boolean or null."""
+    return _resolve_kind(word) == "str"
+
+
+def _resolve_kind(word: str) -> str:
     from ruamel.yaml.nodes import ScalarNode
 
-    return str(_get_yaml_1_2_resolver()(ScalarNode, word, (True, False))) == f"{_TAG_PREFIX}str"
+    return str(_get_yaml_1_2_resolver()(ScalarNode, word, (True, False))).removeprefix(_TAG_PREFIX)
 
 
 def parse_yaml(text: str, file: str, limits: Limits = YAML_LIMITS, *, unique: bool = True) -> Any:
@@ -94,31 +95,16 @@ def _parse_documents(
     from ruamel.yaml.error import MarkedYAMLError, YAMLError
     from ruamel.yaml.reader import ReaderError
 
+    def compose(events: _ParserEvents, resolve: Callable[..., Any]) -> list[Any]:
+        composer = _Composer(events, resolve, file, limits.with_env_overrides(), unique, verbatim)
+        return list(composer.iter_documents(max_documents))
+
     if libyaml_events := _parse_with_libyaml(text):
         with suppress(*libyaml_events.errors):  # Fall back to ruamel, which parses it or reports the error.
-            return list(
-                _Composer(
-                    libyaml_events,
-                    resolve=_get_yaml_1_2_resolver(),
-                    file=file,
-                    limits=limits.with_env_overrides(),
-                    require_unique_keys=unique,
-                    verbatim=verbatim,
-                ).iter_documents(max_documents)
-            )
+            return compose(libyaml_events, _get_yaml_1_2_resolver())
     yaml = Ruamel(typ="safe", pure=True)
     try:
-        events = _ParserEvents(yaml.parse(text), ruamel_events)
-        return list(
-            _Composer(
-                events,
-                yaml.resolver.resolve,
-                file,
-                limits=limits.with_env_overrides(),
-                require_unique_keys=unique,
-                verbatim=verbatim,
-            ).iter_documents(max_documents)
-        )
+        return compose(_ParserEvents(yaml.parse(text), ruamel_events), yaml.resolver.resolve)
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         line, column = (mark.line + 1, mark.column + 1) if mark else (0, 0)

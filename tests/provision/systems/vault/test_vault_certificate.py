@@ -185,7 +185,7 @@ def test_expiry_and_renewal_dates_are_known_offline(
     on_vault: OperationContext, vault_servers: VaultSite, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     on_vault.secret_store.update({VAULT_CERTIFICATE: issue_aged_certificate(vault_servers, 0, monkeypatch)})
-    dates = read_vault_certificate_dates(reference(), on_vault.target)
+    dates = read_vault_certificate_dates(on_vault.secret_store)
     assert dates is not None
     expires, renewed = (date.fromisoformat(dates[day]) for day in ("ends", "renewed_from"))
     assert 121 <= (expires - renewed).days <= 122

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
+from itertools import batched
 from typing import Any
 
 from meshlab.api.live.addresses import get_addresses, get_aws_regions
@@ -25,13 +26,8 @@ def read_instances(topology: Topology, target: Target, region: str) -> Iterator[
     machines = [topology.machine(name) for name in get_aws_regions(topology)]
     cluster_addresses = sorted({address for machine in machines for address in get_addresses(machine)})
     with closing(AwsSession.for_target(replace(target, region=region or target.region), attempts=2)) as aws:
-        for start in range(0, len(cluster_addresses), _MAX_FILTER_VALUES):
-            filters = [
-                {
-                    "Name": "private-ip-address",
-                    "Values": cluster_addresses[start : start + _MAX_FILTER_VALUES],
-                }
-            ]
+        for batch in batched(cluster_addresses, _MAX_FILTER_VALUES, strict=False):
+            filters = [{"Name": "private-ip-address", "Values": list(batch)}]
             for reservation in aws.rows("ec2", "describe_instances", "Reservations", Filters=filters):
                 yield from (
                     _build_instance_record(instance, region or target.region)
