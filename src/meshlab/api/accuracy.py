@@ -1,8 +1,4 @@
-"""How well the simulator matches real etcd, OpenBao, WireGuard and kube-apiserver processes.
-
-The base class `Result` displays the title, a table and the notes. It collapses ("folds") the rows for which
-`_fold_rows` gives a noun to count them by.
-"""
+"""How well the simulator matches real etcd, OpenBao, WireGuard and kube-apiserver processes."""
 
 from __future__ import annotations
 

@@ -1,9 +1,6 @@
 """The result of `Cluster.status` and `meshlab status`.
 
 A "reading" is a component's state, with the system that reported it. A "bring-up" is the run that creates the cluster.
-
-The base class `Result` displays the title, the table of `_display_frame` and the notes. It collapses ("folds") the rows
-for which `_fold_rows` gives a noun to count them by. ``--verbose`` adds `_detail_frames`.
 """
 
 from __future__ import annotations

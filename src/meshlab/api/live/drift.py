@@ -6,9 +6,6 @@ it: there are several if its pods have different resource requests.
 Machines, Raft voters and applications are compared with a snapshot. Other "resources" are compared by building a plan:
 each step that would change something is a difference. That needs the "state" that meshlab stored when it created the
 cluster. Without it, only the Kubernetes objects of Vault and the blockchain workloads can be compared.
-
-The base class `Result` displays the title, the table of `_display_frame` and the notes. ``--verbose`` adds
-`_detail_frames`.
 """
 
 from __future__ import annotations
