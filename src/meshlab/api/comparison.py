@@ -28,12 +28,7 @@ from meshlab.api.comparison_table import (
     tabulate_designs,
 )
 from meshlab.api.orders import build_order_frame
-from meshlab.api.promise_text import (
-    describe_causes,
-    format_miss,
-    get_miss_probability,
-    list_promise_notes,
-)
+from meshlab.api.promise_text import describe_causes, format_miss, get_miss_probability, list_promise_notes
 from meshlab.api.result import (
     Result,
     build_frame,
@@ -58,9 +53,7 @@ from meshlab.model.imported_chains import list_chains
 from meshlab.model.resolved_design import resolve
 from meshlab.review.blockers import describe_blockers, describe_coming_fork
 from meshlab.simulate.availability.exact.promise import MONTH_S
-from meshlab.simulate.availability.long_run import (
-    describe_yearly_requests,
-)
+from meshlab.simulate.availability.long_run import describe_yearly_requests
 from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
 from meshlab.simulate.verdict.headlines import capitalize, describe_row
 from meshlab.views.progress_bar import NotebookProgressBar

@@ -6,14 +6,7 @@ from typing import Annotated, Literal
 
 import typer
 
-from meshlab.commands.output import (
-    Json,
-    Overwrite,
-    Spec,
-    load_topology,
-    print_notice,
-    print_result,
-)
+from meshlab.commands.output import Json, Overwrite, Spec, load_topology, print_notice, print_result
 
 
 def export(
