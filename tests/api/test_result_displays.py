@@ -206,7 +206,7 @@ def test_a_message_shows_code_and_escapes_the_rest():
 
 def test_numbers_have_no_exponent():
     frame = pd.DataFrame({"a": [1e9], "b": [1.234e-6], "c": [99.99], "d": [float("inf")]})
-    assert repr(Table("title", frame)).splitlines()[2].split() == [
+    assert repr(Table("title", frame)).splitlines()[3].split() == [
         "0",
         "1,000,000,000",
         "0.00000123",
@@ -217,13 +217,13 @@ def test_numbers_have_no_exponent():
 
 def test_durations_are_shown_with_their_unit():
     frame = pd.DataFrame({"down_s": [1284.2], "left_days": [1461], "max_per_s": [1284.2]})
-    row = repr(Table("title", frame)).splitlines()[2]
+    row = repr(Table("title", frame)).splitlines()[3]
     assert " ".join(row.split()) == "0 21 min 24 s 4.0 y 1,284"
 
 
 def test_duration_columns_have_the_format_of_all_other_texts():
     frame = pd.DataFrame({"a_s": [4.35 * 3600], "b_s": [7199], "c_days": [364], "d_days": [978]})
-    row = repr(Table("title", frame)).splitlines()[2]
+    row = repr(Table("title", frame)).splitlines()[3]
     assert " ".join(row.split()) == "0 4.35 h 2 h 364 d 978 d"
 
 
