@@ -62,15 +62,15 @@ def test_replacing_the_machine_ends_the_advice():
     [
         ("advise", "--down", ("master-1", "master-2")),
         ("advise", "--state", ("master-1=sealed", "master-2=nospace")),
-        ("latency", "--without", ("worker-2", "worker-3")),
+        ("latency --request=etcd-put", "--without", ("master-1", "master-2")),
         ("review", "--to", ("kubernetes=1.37", "talos=1.14")),
     ],
 )
 def test_a_repeated_option_equals_a_list(command, option, values):
     first, second = values
-    repeated = run_json(command, "hardened", option, first, option, second)
-    assert repeated == run_json(command, "hardened", option, f"{first},{second}")
-    assert repeated != run_json(command, "hardened", option, second)
+    repeated = run_json(*command.split(), "hardened", option, first, option, second)
+    assert repeated == run_json(*command.split(), "hardened", option, f"{first},{second}")
+    assert repeated != run_json(*command.split(), "hardened", option, second)
 
 
 def test_an_auto_unsealed_vault_gets_its_own_commands():
