@@ -22,14 +22,11 @@ from meshlab.base.folders.access import describe_read_only, is_read_only
 from meshlab.base.messages.sanitize import sanitize_text
 from meshlab.base.units import humanize_duration
 from meshlab.views.terminal import format_for_terminal, get_terminal_width
-from meshlab.views.text_table import text_table
 
 if TYPE_CHECKING:
     from meshlab.capacity.progress import Progress
     from meshlab.live.target import Target
     from meshlab.model import Topology
-
-table = text_table
 
 _SHARED_ARGUMENTS = ("budget", "growth", "load", "replicates", "samples", "seed", "workers")
 """Python arguments whose command-line option has the same name."""
