@@ -1,88 +1,70 @@
-"""Detect clock steps (sudden adjustments) before the first or after the last event shared with other clocks.
+"""Find the steps with which a clock became wrong, or was corrected, when no other log was watching.
 
-Only the clock's own logs show these steps. If a log jumps by exactly the clock's known offset, the clock is
-assumed to be correct on the other side of the jump. A cut is the time window that contains a step, and an era
-is the period between two steps.
+The solver sees a step only between two events that the clock shares with others. Suppose that elections from 10:00 to
+10:20 show a node to be 5 minutes behind. The solver then applies that offset to the node's whole log. But if the log
+jumps back by 5 minutes at 09:40, the clock was probably correct until then. If it jumps forward by 5 minutes at 10:30,
+NTP probably corrected it. Each such jump becomes a step, with a synchronized clock on its far side.
 """
 
 from collections.abc import Mapping, Sequence
+from functools import reduce
 
-from meshlab.incident.clocks.corrected_time import Interval
+from meshlab.incident.clocks.observations import HEURISTIC
 from meshlab.incident.clocks.readings import ClockHistory
+from meshlab.incident.clocks.records import ClockKey, ClockSegment, Interval, StepWindow
 from meshlab.incident.clocks.solver.agreements import ClockAgreement
-from meshlab.incident.clocks.solver.profiles import SYNCHRONIZED_PROFILE, OffsetProfile
-from meshlab.incident.clocks.solver.reference_clocks import SKEW_THRESHOLD_S, ClockKey, Era
-from meshlab.incident.clocks.solver.steps import Cuts, StepWindow, find_linked_eras
+from meshlab.incident.clocks.solver.profiles import SYNCHRONIZED, OffsetProfile
+from meshlab.incident.clocks.solver.reference_clocks import SKEW_THRESHOLD_S
+from meshlab.incident.clocks.solver.steps import StepsByClock, find_linked_segments
 from meshlab.incident.clocks.streams import MAX_STEP_IDLE_S
 
 
-def add_boundary_steps(
-    key: ClockKey,
-    clock_profile: OffsetProfile,
-    readings: ClockHistory,
-    constraints: Sequence[ClockAgreement],
-    cuts: Cuts,
-    era_offsets: Mapping[Era, Interval],
-) -> OffsetProfile:
-    """Add steps from and to the correct time to a profile, where no constraint contradicts them."""
-    skewed_spans = [
-        span for constraint in constraints for span in _find_skewed_spans(constraint, key, cuts, era_offsets)
-    ]
-    if not skewed_spans:
-        return clock_profile
-    skew_start = min(start for start, _ in skewed_spans)
-    skew_end = max(end for _, end in skewed_spans)
-    initial_offset = _compute_midpoint(clock_profile.intervals[0])
-    final_offset = _compute_midpoint(clock_profile.intervals[-1])
-    leading_steps = (
-        [StepWindow(*jump) for jump in readings.find_matching_jumps(-initial_offset) if jump[1] <= skew_start]
-        if abs(initial_offset) > SKEW_THRESHOLD_S
-        else []
-    )
-    trailing_steps = (
-        [StepWindow(*jump) for jump in readings.find_matching_jumps(final_offset) if jump[0] >= skew_end]
-        if abs(final_offset) > SKEW_THRESHOLD_S
-        else []
-    )
-    leading_steps = [
-        cut for cut in leading_steps if not clock_profile.cuts or cut.after <= clock_profile.cuts[0].before
-    ][-1:]
-    trailing_steps = [
-        cut for cut in trailing_steps if not clock_profile.cuts or cut.before >= clock_profile.cuts[-1].after
-    ][:1]
-    leading_offset = _estimate_offset_across(clock_profile.intervals[0], -initial_offset)
-    trailing_offset = _estimate_offset_across(clock_profile.intervals[-1], final_offset)
-    intervals = (
-        (leading_offset,) * len(leading_steps)
-        + clock_profile.intervals
-        + (trailing_offset,) * len(trailing_steps)
-    )
-    return OffsetProfile(intervals, (*leading_steps, *clock_profile.cuts, *trailing_steps))
+def add_boundary_steps(profile: OffsetProfile, history: ClockHistory, skewed: Interval) -> OffsetProfile:
+    """Return a profile with the step from the correct time and the step back to it, if the clock's logs show them.
+
+    `skewed` is the period in which other clocks prove that this one was wrong; see `find_skewed_period`.
+    """
+    first_offset, last_offset = profile.intervals[0], profile.intervals[-1]
+    # A new step must lie outside that period, and outside the steps that the solver found.
+    start = min(skewed.low, profile.steps[0].before) if profile.steps else skewed.low
+    end = max(skewed.high, profile.steps[-1].after) if profile.steps else skewed.high
+
+    step_s = -first_offset.midpoint
+    if jumps := [jump for jump in _find_jumps(history, step_s) if jump.after <= start]:
+        profile = profile.prepend(_estimate_offset_across(first_offset, step_s), jumps[-1])
+
+    step_s = last_offset.midpoint
+    if jumps := [jump for jump in _find_jumps(history, step_s) if jump.before >= end]:
+        profile = profile.append(jumps[0], _estimate_offset_across(last_offset, step_s))
+    return profile
 
 
-def _estimate_offset_across(offset: Interval, step: float) -> Interval:
+def _find_jumps(history: ClockHistory, step_s: float) -> list[StepWindow]:
+    return history.find_matching_jumps(step_s) if abs(step_s) > SKEW_THRESHOLD_S else []
+
+
+def _estimate_offset_across(offset: Interval, step_s: float) -> Interval:
     """Return the offset on the other side of a step. A short step forward may be just a pause in the log."""
-    low, high = SYNCHRONIZED_PROFILE.intervals[0]
-    return (min(low, offset[0]), max(high, offset[1])) if 0 < step <= MAX_STEP_IDLE_S else (low, high)
+    return SYNCHRONIZED.cover(offset) if 0 < step_s <= MAX_STEP_IDLE_S else SYNCHRONIZED
 
 
-def _find_skewed_spans(
-    constraint: ClockAgreement, key: ClockKey, cuts: Cuts, era_offsets: Mapping[Era, Interval]
-) -> list[Interval]:
-    """Return the constraint's span if a correct clock would violate it by more than an ordinary delay."""
-    era, other_era = find_linked_eras(constraint, cuts)
-    if (
-        key == constraint.clock
-        and constraint.compute_cost(_compute_midpoint(era_offsets.get(other_era, (0.0, 0.0)))) >= 1
-    ):
-        return [constraint.span]
-    if (
-        key == constraint.other
-        and constraint.compute_cost(-_compute_midpoint(era_offsets.get(era, (0.0, 0.0)))) >= 1
-    ):
-        return [constraint.other_span]
-    return []
+def find_skewed_period(
+    key: ClockKey,
+    agreements: Sequence[ClockAgreement],
+    steps: StepsByClock,
+    offsets: Mapping[ClockSegment, Interval],
+) -> Interval | None:
+    """Return the first and last position at which a correct clock would contradict the others, or None."""
 
+    def get_offset(segment: ClockSegment) -> float:
+        return offsets[segment].midpoint if segment in offsets else 0.0
 
-def _compute_midpoint(interval: Interval) -> float:
-    return (interval[0] + interval[1]) / 2
+    spans = []
+    for agreement in agreements:
+        segment, other_segment = find_linked_segments(agreement, steps)
+        # The argument is the difference between the two offsets, with 0 in place of this clock's.
+        if key == agreement.clock and agreement.compute_cost(get_offset(other_segment)) >= HEURISTIC:
+            spans.append(agreement.span)
+        elif key == agreement.other and agreement.compute_cost(-get_offset(segment)) >= HEURISTIC:
+            spans.append(agreement.other_span)
+    return reduce(Interval.cover, spans) if spans else None

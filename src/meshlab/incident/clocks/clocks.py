@@ -1,8 +1,4 @@
-"""Gather clock evidence from log records in one pass, then solve for the clock corrections.
-
-Timestamps are grouped into streams, one per file, machine and timestamp format. A stretch is a section of a
-stream without a backward jump or date rollover, and each stretch gets its own correction.
-"""
+"""Gather clock evidence from log records in one pass, then solve for the clock corrections."""
 
 from __future__ import annotations
 
@@ -19,7 +15,7 @@ from meshlab.incident.clocks.corrected_time import ClockCorrections
 from meshlab.incident.clocks.dates import DateHints, GivenZone
 from meshlab.incident.clocks.observations import ClockObservations, ClockReading
 from meshlab.incident.clocks.solve import ClockSolver
-from meshlab.incident.clocks.streams import TimestampStream, TimestampStretch
+from meshlab.incident.clocks.streams import TimestampSection, TimestampStream
 from meshlab.incident.clocks.zones import QUARTER_HOUR_S, parse_zone
 from meshlab.incident.parse.located import LineRun, LocatedRecord
 from meshlab.incident.parse.timestamps import parse_utc_offset
@@ -57,7 +53,7 @@ class ClockAligner:
         self._now = time.time() if now is None else now
         self._observations = ClockObservations()
         self._streams: dict[tuple[str, str], dict[_TimestampFormat, TimestampStream]] = defaultdict(dict)
-        # The stretch names in use, shared by all streams to keep them unique.
+        # The section names in use, shared by all streams to keep them unique.
         self._names: set[str] = set()
         # The UTC offset in seconds that a journald header states, by source file.
         self._header_offsets: dict[str, float] = {}
@@ -85,7 +81,7 @@ class ClockAligner:
         self._has_local_table |= is_default
 
     def add_record(self, entry: LocatedRecord, source: str, machine: str = "") -> str:
-        """Process a record and return the stretch name to pass to `ClockCorrections.correct`.
+        """Process a record and return the section name to pass to `ClockCorrections.correct`.
 
         The innermost timestamp is used. Records must be added in their order within the source.
 
@@ -99,18 +95,18 @@ class ClockAligner:
         innermost = None
         for depth, layer in reversed(tuple(enumerate((*entry.wrappers, entry.record)))):
             if timestamp := layer.timestamp:
-                stretch = self._get_stream(entry, depth, source, machine).read(
+                section = self._get_stream(entry, depth, source, machine).read(
                     timestamp.seconds, entry.line, entry.lines
                 )
-                reading = ClockReading(stretch, timestamp.seconds, timestamp.resolution, entry.line)
-                if innermost and innermost.stretch.stream.sample_pair(reading.seconds - innermost.seconds):
+                reading = ClockReading(section, timestamp.seconds, timestamp.resolution, entry.line)
+                if innermost and innermost.section.stream.sample_pair(reading.seconds - innermost.seconds):
                     self._observations.add_simultaneous(innermost, reading)
                 innermost = innermost or reading
         if innermost is None:
             self._extract_undated(entry, source, machine)
             return ""
         self._extract_constraints(entry, innermost)
-        return innermost.stretch.name
+        return innermost.section.name
 
     def add_batch(self, run: LineRun, source: str, machine: str = "") -> pa.Array:
         """Process a batch of records. This is the vectorized form of `add_record`."""
@@ -131,31 +127,31 @@ class ClockAligner:
                 stream_masks[self._get_stream(entry, depth, source, machine)][
                     shape_codes[first_row], layer
                 ] = True
-        stretches: list[TimestampStretch] = []
-        stretch_indices = np.full(seconds.shape, -1, np.int32)
+        sections: list[TimestampSection] = []
+        section_indices = np.full(seconds.shape, -1, np.int32)
         for stream, mask in stream_masks.items():
             rows, layers = mask[shape_codes].nonzero()
-            new_stretches, counts = stream.read_many(seconds[layers, rows], rows + line)
-            stretch_indices[layers, rows] = np.repeat(np.arange(len(new_stretches)) + len(stretches), counts)
-            stretches += new_stretches
+            new_sections, counts = stream.read_many(seconds[layers, rows], rows + line)
+            section_indices[layers, rows] = np.repeat(np.arange(len(new_sections)) + len(sections), counts)
+            sections += new_sections
 
         def build_reading(row: int, layer: int) -> ClockReading:
             shape = line_matches.shapes[shape_codes[row]]
             resolution = (shape.outer if layer and shape.outer else shape).resolution
             return ClockReading(
-                stretches[stretch_indices[layer, row]], seconds.item(layer, row), resolution, line + row
+                sections[section_indices[layer, row]], seconds.item(layer, row), resolution, line + row
             )
 
         layer_differences = seconds[1] - seconds[0]
-        for row in np.flatnonzero(stretch_indices[1] >= 0).tolist():
-            if stretches[stretch_indices.item(row)].stream.sample_pair(layer_differences.item(row)):
+        for row in np.flatnonzero(section_indices[1] >= 0).tolist():
+            if sections[section_indices.item(row)].stream.sample_pair(layer_differences.item(row)):
                 self._observations.add_simultaneous(build_reading(row, 0), build_reading(row, 1))
         for row in self._select_relevant_rows(run).tolist():
             self._extract_constraints(run.build_record(run.begin + row), build_reading(row, 0))
         return (
-            pa.array([stretch.name for stretch in stretches])
+            pa.array([section.name for section in sections])
             .dictionary_encode()
-            .take(pa.array(stretch_indices[0]))
+            .take(pa.array(section_indices[0]))
         )
 
     def _select_relevant_rows(self, run: LineRun) -> np.ndarray:
@@ -240,9 +236,7 @@ class ClockAligner:
         resolve_name
             Maps a machine's name, address or ID to its component name.
         """
-        streams = [
-            stream for streams_by_format in self._streams.values() for stream in streams_by_format.values()
-        ]
+        streams = [stream for by_format in self._streams.values() for stream in by_format.values()]
         solver = ClockSolver(streams, self._observations, resolve_name)
         hints = DateHints(
             zone=self._zone,

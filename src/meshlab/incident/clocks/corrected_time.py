@@ -1,8 +1,4 @@
-"""The result of clock alignment: corrections that map each timestamp to an interval of true time.
-
-Each correction covers one stretch: consecutive timestamps of a log without a backward jump or date rollover. If
-the clock was stepped (adjusted suddenly), each period between steps, called an era, has its own offset.
-"""
+"""The result of clock alignment: corrections that map each timestamp to an interval of true time."""
 
 from __future__ import annotations
 
@@ -13,37 +9,34 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from meshlab.incident.clocks.records import Interval, StepWindow
+
 if TYPE_CHECKING:
     import numpy as np
 
     TimestampArray = np.ndarray[Any, np.dtype[np.float64]]
 
-Interval = tuple[float, float]
-UNBOUNDED: Interval = (-math.inf, math.inf)
+UNBOUNDED = Interval(-math.inf, math.inf)
 
 
 class ClockStep(NamedTuple):
-    """A clock adjustment at Unix time `at`, by between `by[0]` and `by[1]` seconds."""
+    """A clock adjustment at Unix time `at`, by a number of seconds within `by`."""
 
     at: float
     by: Interval
 
 
-class StretchCorrection(NamedTuple):
-    """The offsets that convert a stretch's timestamps to true time, one interval per era.
-
-    Each cut holds the last timestamp known to precede a step and the first known to follow it.
-    """
+class SectionCorrection(NamedTuple):
+    """The offsets that convert a section's timestamps to true time: one before each step, and one after the last."""
 
     intervals: tuple[Interval, ...]
-    cuts: tuple[Interval, ...] = ()
+    steps: tuple[StepWindow, ...] = ()
 
     def find_offset(self, seconds: float) -> Interval:
-        """Return the offset for a timestamp. Inside a cut, cover the offsets on both sides."""
-        index = bisect_right(self.cuts, seconds, key=lambda cut: cut[1])
-        if index < len(self.cuts) and seconds > self.cuts[index][0]:
-            (low, high), (other_low, other_high) = self.intervals[index : index + 2]
-            return min(low, other_low), max(high, other_high)
+        """Return the offset for a timestamp. Inside the window of a step, cover the offsets on both sides."""
+        index = bisect_right(self.steps, seconds, key=lambda step: step.after)
+        if index < len(self.steps) and seconds > self.steps[index].before:
+            return self.intervals[index].cover(self.intervals[index + 1])
         return self.intervals[index]
 
 
@@ -67,19 +60,19 @@ class ClockCorrections:
     contradictions
         Messages that describe conflicting log lines and how each conflict was resolved.
     assumed_zones
-        The names of the stretches whose time zone is a guess.
+        The names of the sections whose time zone is a guess.
     zone_warnings
         Messages that name the ambiguous hours.
     """
 
-    shifts: Mapping[str, StretchCorrection] = field(repr=False)
-    """The correction of each stretch, by name."""
+    shifts: Mapping[str, SectionCorrection] = field(repr=False)
+    """The correction of each section, by name."""
     clocks: Sequence[ClockSummary] = ()
     contradictions: Sequence[str] = ()
     assumed_zones: frozenset[str] = frozenset()
     zone_warnings: Sequence[str] = ()
 
-    def correct(self, stream: str, timestamp: float, resolution: float = 0.0) -> Interval:
+    def correct(self, stream: str, timestamp: float, resolution: float = 0.0) -> tuple[float, float]:
         """Return the earliest and latest Unix time that a timestamp can represent.
 
         Parameters
@@ -92,7 +85,7 @@ class ClockCorrections:
         correction = self.shifts.get(stream)
         if correction is None:
             return UNBOUNDED
-        low, high = correction.find_offset(timestamp) if correction.cuts else correction.intervals[0]
+        low, high = correction.find_offset(timestamp) if correction.steps else correction.intervals[0]
         return timestamp + low, timestamp + high + resolution
 
     def correct_many(
@@ -102,7 +95,7 @@ class ClockCorrections:
         import numpy as np
 
         correction = self.shifts.get(stream)
-        if correction is not None and correction.cuts:
+        if correction is not None and correction.steps:
             pairs = [
                 self.correct(stream, *pair)
                 for pair in zip(timestamps.tolist(), resolutions.tolist(), strict=True)

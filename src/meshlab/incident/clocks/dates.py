@@ -1,8 +1,6 @@
 """Infer the missing year, date or time zone of log timestamps from related ones, with fallback assumptions.
 
-A stream holds the timestamps of one format in one log, and is split into stretches at clock jumps and date
-rollovers. The usual fallback is UTC: Talos supports only UTC (siderolabs/talos#7734), and containers default to
-it.
+The usual fallback is UTC: Talos supports only UTC (siderolabs/talos#7734), and containers default to it.
 """
 
 from collections import Counter, defaultdict
@@ -12,17 +10,26 @@ from typing import NamedTuple
 from meshlab.incident.clocks.days import DatedPeriods, find_latest_start_year, infer_start_year
 from meshlab.incident.clocks.local_times import describe_repeated_hour, is_repeated
 from meshlab.incident.clocks.observations import ClockObservations, ClockReading, ReadingLink
+from meshlab.incident.clocks.records import ClockKey
 from meshlab.incident.clocks.streams import (
     HOUR_S,
     SAME_LINE_TOLERANCE_S,
     ClockChange,
+    TimestampSection,
     TimestampStream,
-    TimestampStretch,
 )
 from meshlab.incident.clocks.zones import ZoneOffsetFunction, round_to_quarter_hour
 from meshlab.incident.parse.timestamps import DAY_S
 
-ReadingPairs = Sequence[tuple[ClockReading, ClockReading]]
+
+class ReadingPair(NamedTuple):
+    """Two readings of about the same instant. The date and zone of `reference` reveal those of `target`."""
+
+    reference: ClockReading
+    target: ClockReading
+
+
+ReadingPairs = Sequence[ReadingPair]
 
 
 class GivenZone(NamedTuple):
@@ -63,13 +70,13 @@ class TimeBase(NamedTuple):
     unknown: str = ""
 
     @property
-    def key(self) -> tuple[str, int]:
+    def key(self) -> ClockKey:
         """The identity shared by streams with the same offset."""
-        return self.clock, self.zone_group
+        return ClockKey(self.clock, self.zone_group)
 
 
 class DateResolver:
-    """Resolve each stream's year, date and zone, which determine the shifts of its stretches.
+    """Resolve each stream's year, date and zone, which determine the shifts of its sections.
 
     Parameters
     ----------
@@ -94,14 +101,13 @@ class DateResolver:
         )
         for (stream, other), sampled in observations.simultaneous.items():
             if clock(stream) == clock(other) or not (stream.machine and other.machine):
-                self._simultaneous_readings[stream].append((other, sampled.items))
-                self._simultaneous_readings[other].append((stream, [(b, a) for a, b in sampled.items]))
-        self._linked_readings: dict[TimestampStream, list[tuple[ClockReading, ClockReading]]] = defaultdict(
-            list
-        )
+                pairs = [ReadingPair(*readings) for readings in sampled.items]
+                self._simultaneous_readings[stream].append((other, pairs))
+                self._simultaneous_readings[other].append((stream, _swap(pairs)))
+        self._linked_readings: dict[TimestampStream, list[ReadingPair]] = defaultdict(list)
         for link in links:
-            self._linked_readings[link.second.stretch.stream].append((link.first, link.second))
-            self._linked_readings[link.first.stretch.stream].append((link.second, link.first))
+            self._linked_readings[link.second.section.stream].append(ReadingPair(link.first, link.second))
+            self._linked_readings[link.first.section.stream].append(ReadingPair(link.second, link.first))
         self._streams_by_format: dict[object, TimestampStream] = {}
         self._dated_periods: DatedPeriods
 
@@ -115,11 +121,8 @@ class DateResolver:
         """
         for stream in sorted(self._streams, key=lambda stream: not stream.host_added):
             if not stream.lacks and not self._fix_mislabeled_utc(stream):
-                self._set_zone(
-                    stream,
-                    0.0,
-                    TimeBase(self._get_clock_name(stream), 0, "stated", "its timestamps include a time zone"),
-                )
+                reason = "its timestamps include a time zone"
+                self._set_zone(stream, 0.0, TimeBase(self._get_clock_name(stream), 0, "stated", reason))
         self._propagate([stream for stream in self._streams if stream in self.time_bases])
         self._dated_periods = DatedPeriods(filter(self._is_dated, self._streams), self._get_clock_name)
         streams_with_guessed_year = [
@@ -165,15 +168,15 @@ class DateResolver:
     def _fix_mislabeled_utc(self, stream: TimestampStream) -> bool:
         """Correct a program that labels local time as UTC, using the host's timestamps. Return whether it did."""
         pairs = [
-            (host, program_reading)
+            pair
             for other, shared in self._simultaneous_readings[stream]
             if other.host_added
-            for program_reading, host in shared
+            for pair in _swap(shared)
         ]
         pair = None if stream.host_added else self._infer_from_pairs(stream, pairs)
-        if pair is None or not stream.stretches[0].zone_s:
+        if pair is None or not stream.sections[0].zone_s:
             return False
-        reason = f"{pair[0].location} has two timestamps that differ by a time zone offset"
+        reason = f"{pair.reference.location} has two timestamps that differ by a time zone offset"
         self._register(stream, TimeBase(self._get_clock_name(stream), 0, "found", reason))
         return True
 
@@ -182,8 +185,8 @@ class DateResolver:
         return (stream for stream in self._streams if stream not in self.time_bases)
 
     def _set_zone(self, stream: TimestampStream, zone_s: float, time_base: TimeBase) -> None:
-        for stretch in stream.stretches:
-            stretch.zone_s = zone_s
+        for section in stream.sections:
+            section.zone_s = zone_s
         self._register(stream, time_base)
 
     def _register(self, stream: TimestampStream, time_base: TimeBase) -> None:
@@ -200,11 +203,11 @@ class DateResolver:
         One of the two may have been exported in UTC, so the zone must bring their ends closer together.
         """
         similar = self._streams_by_format.get(self._get_format_key(stream))
-        if similar is None or not (stream.stretches and similar.stretches[-1].zone_s):
+        if similar is None or not (stream.sections and similar.sections[-1].zone_s):
             return
-        stretch, similar_stretch = stream.stretches[-1], similar.stretches[-1]
-        zone_s = similar_stretch.zone_s or 0.0
-        lead_s = stretch.high + stretch.shift - (similar_stretch.high + similar_stretch.shift)
+        section, similar_section = stream.sections[-1], similar.sections[-1]
+        zone_s = similar_section.zone_s or 0.0
+        lead_s = section.high + section.shift - (similar_section.high + similar_section.shift)
         if abs(lead_s - zone_s) < abs(lead_s):
             reason = f"it has the time zone of {similar.source}"
             self._set_zone(stream, zone_s, self.time_bases[similar]._replace(reason=reason))
@@ -222,7 +225,7 @@ class DateResolver:
             time_base = self.time_bases[similar]._replace(
                 reason=f"assumed to have the time zone of {similar.source}"
             )
-            self._set_zone(stream, similar.stretches[-1].zone_s or 0.0, time_base)
+            self._set_zone(stream, similar.sections[-1].zone_s or 0.0, time_base)
         else:
             time_base = TimeBase(
                 self._get_clock_name(stream), len(self.time_bases) + 1, "assumed", reason, unknown
@@ -238,19 +241,19 @@ class DateResolver:
             return
         self._set_zone(stream, -day_shift_s, TimeBase(self._get_clock_name(stream), 0, "given", reason))
         backward_jumps = 0
-        for stretch in stream.stretches:
-            to_local_s = stretch.shift
-            first, last = stretch.low + to_local_s, stretch.high + to_local_s
+        for section in stream.sections:
+            to_local_s = section.shift
+            first, last = section.low + to_local_s, section.high + to_local_s
             # A log that leaves the repeated hour without a backward jump was in its second pass.
-            is_second_pass = stretch.backward_jumps > backward_jumps or not is_repeated(last, zone)
+            is_second_pass = section.backward_jumps > backward_jumps or not is_repeated(last, zone)
             offset_s = zone(first, is_second_pass)
-            stretch.zone_s = offset_s - day_shift_s
-            backward_jumps = stretch.backward_jumps
+            section.zone_s = offset_s - day_shift_s
+            backward_jumps = section.backward_jumps
             repeated = [local for local in (first, last) if is_repeated(local, zone)]
             if offset_s > zone(last, False):
                 repeated.append(_find_repeated_hour(first, last, zone))
-                resumed = _find_resumption(stretch, repeated[-1] - to_local_s)
-                stretch.clock_change = ClockChange(resumed, offset_s - zone(last, False))
+                resumed = _find_resumption(section, repeated[-1] - to_local_s)
+                section.clock_change = ClockChange(resumed, offset_s - zone(last, False))
             if repeated:
                 self.warnings[stream.source] = describe_repeated_hour(stream.source, repeated[0])
         self._propagate([stream])
@@ -263,40 +266,35 @@ class DateResolver:
             for other, pairs in self._simultaneous_readings[stream]:
                 if other not in self.time_bases and (pair := self._infer_from_pairs(other, pairs)):
                     method = time_base.method if time_base.zone_group else "found"
-                    reference = pair[0].location
-                    target = pair[1].location
-                    reason = (
-                        f"{target} is the same line as {reference}"
-                        if reference != target
-                        else f"{reference} has two timestamps"
-                    )
+                    reference, target = pair.reference.location, pair.target.location
+                    reason = f"{target} is the same line as {reference}"
+                    if reference == target:
+                        reason = f"{reference} has two timestamps"
                     self._register(other, time_base._replace(method=method, reason=reason))
                     queue.append(other)
 
-    def _infer_from_pairs(
-        self, stream: TimestampStream, pairs: ReadingPairs
-    ) -> tuple[ClockReading, ClockReading] | None:
+    def _infer_from_pairs(self, stream: TimestampStream, pairs: ReadingPairs) -> ReadingPair | None:
         """Infer a stream's year and zone from simultaneous readings. Return a supporting pair, or None."""
-        pairs = [(known, unresolved) for known, unresolved in pairs if known.stretch.zone_s is not None]
+        pairs = [pair for pair in pairs if pair.reference.section.zone_s is not None]
         if stream.lacks == "year" and stream.year is None:
             years = Counter(infer_start_year(target, _to_utc(reference)) for reference, target in pairs)
             if years:
                 stream.year = years.most_common(1)[0][0]
-        votes: dict[TimestampStretch, Counter[float]] = defaultdict(Counter)
+        votes: dict[TimestampSection, Counter[float]] = defaultdict(Counter)
         evidence = None
         for reference, target in pairs:
             difference_s = _to_utc(target) - _to_utc(reference)
             if abs(difference_s - round_to_quarter_hour(difference_s)) <= SAME_LINE_TOLERANCE_S:
-                votes[target.stretch][round_to_quarter_hour(difference_s)] += 1
-                evidence = evidence or (reference, target)
+                votes[target.section][round_to_quarter_hour(difference_s)] += 1
+                evidence = evidence or ReadingPair(reference, target)
         # At least a third of the pairs must differ by a whole number of quarter hours.
         if sum(map(Counter.total, votes.values())) * 3 < len(pairs) or evidence is None:
             return None
-        zone_s = votes[min(votes, key=lambda stretch: stretch.line)].most_common(1)[0][0]
-        for stretch in stream.stretches:
-            if stretch in votes:
-                zone_s = votes[stretch].most_common(1)[0][0]
-            stretch.zone_s = zone_s
+        zone_s = votes[min(votes, key=lambda section: section.line)].most_common(1)[0][0]
+        for section in stream.sections:
+            if section in votes:
+                zone_s = votes[section].most_common(1)[0][0]
+            section.zone_s = zone_s
         return evidence
 
     def _resolve_year(self, stream: TimestampStream, hints: DateHints) -> bool:
@@ -323,9 +321,11 @@ class DateResolver:
         )
         return votes.most_common(1)[0][0] if votes else self._dated_periods.guess_day_shift(stream)
 
-    def _iter_dated_pairs(self, stream: TimestampStream) -> Iterator[tuple[ClockReading, ClockReading]]:
-        """Yield (dated reading, this stream's reading) pairs for events shared with dated streams."""
-        return (pair for pair in self._linked_readings[stream] if self._is_dated(pair[0].stretch.stream))
+    def _iter_dated_pairs(self, stream: TimestampStream) -> Iterator[ReadingPair]:
+        """Yield the events that a stream shares with dated streams."""
+        return (
+            pair for pair in self._linked_readings[stream] if self._is_dated(pair.reference.section.stream)
+        )
 
     def _is_dated(self, stream: TimestampStream) -> bool:
         return stream.lacks in ("", "zone") or (
@@ -335,7 +335,11 @@ class DateResolver:
 
 def _to_utc(reading: ClockReading) -> float:
     """Return a reading in UTC, using the date and zone resolved so far."""
-    return reading.seconds + reading.stretch.shift
+    return reading.seconds + reading.section.shift
+
+
+def _swap(pairs: ReadingPairs) -> ReadingPairs:
+    return [ReadingPair(pair.target, pair.reference) for pair in pairs]
 
 
 def _find_repeated_hour(first: float, last: float, zone: ZoneOffsetFunction) -> float:
@@ -344,9 +348,9 @@ def _find_repeated_hour(first: float, last: float, zone: ZoneOffsetFunction) -> 
     return next((hour * HOUR_S for hour in hours if zone(hour * HOUR_S, True) < zone(first, False)), last)
 
 
-def _find_resumption(stretch: TimestampStretch, hour: float) -> float:
+def _find_resumption(section: TimestampSection, hour: float) -> float:
     """Return the timestamp after the longest pause that touches a repeated hour, or else the end of that hour."""
-    pauses = [gap for gap in stretch.gaps if gap.after >= hour and gap.before < hour + HOUR_S]
+    pauses = [gap for gap in section.gaps if gap.after >= hour and gap.before < hour + HOUR_S]
     return max(pauses, key=lambda gap: gap.after - gap.before).after if pauses else hour + HOUR_S
 
 

@@ -1,15 +1,15 @@
 """Store the observations that relate one machine's clock to another's, in bounded memory.
 
 A reading is one timestamp in a log, and a sighting is one log's report of an event. Sightings of the same event
-in two logs become a link, which limits how far apart the two clocks can be. See `streams` for streams and
-stretches.
+in two logs become a link, which limits how far apart the two clocks can be.
 """
 
 import zlib
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from meshlab.incident.clocks.streams import TimestampStream, TimestampStretch
+from meshlab.incident.clocks.records import Interval
+from meshlab.incident.clocks.streams import TimestampSection, TimestampStream
 from meshlab.incident.clocks.zones import QUARTER_HOUR_S
 
 UTC = "UTC"
@@ -25,6 +25,9 @@ MAX_SIMULTANEOUS_DELAY_S = 60.0
 MAX_MEASUREMENTS = 4_000
 MAX_SIMULTANEOUS_PAIRS = 32
 MAX_SIGHTINGS = 16
+HEURISTIC = 1
+PROOF = 3
+"""The weights of observations. Causality and measurements are proofs."""
 
 SharedEventKey = tuple[Any, ...]
 """An event's description, followed by values that distinguish it from similar events."""
@@ -33,7 +36,7 @@ SharedEventKey = tuple[Any, ...]
 class ClockReading(NamedTuple):
     """A timestamp as written, with its location. The clock read `seconds` to `seconds + resolution`."""
 
-    stretch: TimestampStretch
+    section: TimestampSection
     seconds: float
     resolution: float = 0.0
     line: int = 0
@@ -42,7 +45,7 @@ class ClockReading(NamedTuple):
     def location(self) -> str:
         """The source and line, or the clock's name if the reading has no line."""
         return (
-            f"{self.stretch.stream.source}:{self.line}" if self.line else f"the clock of {self.stretch.name}"
+            f"{self.section.stream.source}:{self.line}" if self.line else f"the clock of {self.section.name}"
         )
 
 
@@ -50,8 +53,7 @@ class ReadingLink(NamedTuple):
     """A constraint that `min_s` to `max_s` seconds passed between two readings.
 
     With `lag`, the link is a cause and its effect: `min_s` is a hard bound and `max_s` only the usual limit.
-    Otherwise both bounds are equally strong. `weight` is 1 for a heuristic and 3 for causality or a
-    measurement.
+    Otherwise both bounds are equally strong. `weight` is `HEURISTIC` or `PROOF`.
     """
 
     first: ClockReading
@@ -67,7 +69,7 @@ class ClockDifference(NamedTuple):
     """At reading `at`, `clock` was `min_s` to `max_s` ahead. With `lag`, `max_s` is only the usual limit."""
 
     at: ClockReading
-    clock: TimestampStretch
+    clock: TimestampSection
     min_s: float
     max_s: float
     lag: bool
@@ -93,14 +95,14 @@ class DownsampledList[T]:
 
 
 class EventSighting(NamedTuple):
-    """One source's report of an event. `rank` is 0 for the cause and 1 for an effect.
+    """One source's report of an event, or of an effect of it.
 
     `within_s` is the usual maximum delay between reports. `repeated` means that the same stream reported the
     event again, more than `within_s` apart.
     """
 
     at: ClockReading
-    rank: int
+    is_effect: bool
     within_s: float
     repeated: bool = False
 
@@ -126,9 +128,9 @@ class SightingIndex:
                     if _hash_event(key) % self._stride == 0
                 }
             return
-        stream = sighting.at.stretch.stream
+        stream = sighting.at.section.stream
         for index, known in enumerate(existing):
-            if known.at.stretch.stream is stream and known.rank == sighting.rank:
+            if known.at.section.stream is stream and known.is_effect == sighting.is_effect:
                 if not known.repeated and abs(known.at.seconds - sighting.at.seconds) > sighting.within_s:
                     existing[index] = known._replace(repeated=True)
                 return
@@ -166,7 +168,7 @@ class DuplicateLineIndex:
             if len(self._lines) > MAX_INDEXED_LINES:
                 self._narrow(2)
             return None
-        if known is not None and known.stretch.stream is reading.stretch.stream:
+        if known is not None and known.section.stream is reading.section.stream:
             self._lines[prefix] = None
             return None
         return known
@@ -197,7 +199,7 @@ class ClockObservations:
             tuple[TimestampStream, TimestampStream], DownsampledList[tuple[ClockReading, ClockReading]]
         ] = {}
         """Pairs of readings that one clock wrote for the same instant in two streams."""
-        self.clocks: dict[tuple[str, str], TimestampStretch] = {}
+        self.clocks: dict[tuple[str, str], TimestampSection] = {}
         """Clocks mentioned in log messages, by machine and source."""
         self.differences: DownsampledList[ClockDifference] = DownsampledList(MAX_MEASUREMENTS)
         self._causal_events = SightingIndex()
@@ -205,44 +207,45 @@ class ClockObservations:
         self.classified_lines = DuplicateLineIndex()
         self.unclassified_lines = DuplicateLineIndex()
 
-    def get_clock(self, machine: str, source: str = "") -> TimestampStretch:
-        """Return the stretch for a machine's times quoted in a source. Without a machine, use the source's clock."""
-        stretch = self.clocks.get((machine, source))
-        if stretch is None:
+    def get_clock(self, machine: str, source: str = "") -> TimestampSection:
+        """Return the section for a machine's times quoted in a source. Without a machine, use the source's clock."""
+        section = self.clocks.get((machine, source))
+        if section is None:
             stream = TimestampStream(source, machine, set())
-            stretch = self.clocks[machine, source] = TimestampStretch(stream, machine or source)
-            stream.stretches.append(stretch)
-        return stretch
+            section = self.clocks[machine, source] = TimestampSection(stream, machine or source)
+            stream.sections.append(section)
+        return section
 
-    def get_writer_clock(self, reading: ClockReading) -> TimestampStretch:
-        """Return the stretch for times that a line quotes from its writer's own clock."""
-        return self.get_clock(reading.stretch.stream.machine, reading.stretch.stream.source)
+    def get_writer_clock(self, reading: ClockReading) -> TimestampSection:
+        """Return the section for times that a line quotes from its writer's own clock."""
+        return self.get_clock(reading.section.stream.machine, reading.section.stream.source)
 
-    def add_quoted_time(self, clock: TimestampStretch, seconds: float, line: int = 0) -> ClockReading:
+    def add_quoted_time(self, clock: TimestampSection, seconds: float, line: int = 0) -> ClockReading:
         """Record a Unix time that a line quotes from a clock, and return it as a reading."""
         clock.low, clock.high = min(clock.low, seconds), max(clock.high, seconds)
         return ClockReading(clock, seconds, 0.0, line)
 
     def add_simultaneous(self, first: ClockReading, second: ClockReading) -> None:
         """Record two readings of one clock at the same instant."""
-        streams = first.stretch.stream, second.stretch.stream
+        streams = first.section.stream, second.section.stream
         pairs = self.simultaneous.get(streams)
         if pairs is None:
             pairs = self.simultaneous[streams] = DownsampledList(MAX_SIMULTANEOUS_PAIRS)
         pairs.add((first, second))
 
-    def add_causal_event(
-        self, event: SharedEventKey, rank: int, reading: ClockReading, max_delay_s: float = 0.0
-    ) -> None:
-        """Record the cause (`rank` 0) or an effect (1) of an event. Only a stream's first report counts.
+    def add_cause(self, event: SharedEventKey, reading: ClockReading) -> None:
+        """Record an event that other machines react to. Only a stream's first report counts."""
+        self._causal_events.add(event, EventSighting(reading, is_effect=False, within_s=0.0))
 
-        An effect never precedes its cause and rarely follows it by more than `max_delay_s`.
-        """
-        self._causal_events.add(event, EventSighting(reading, rank, max_delay_s))
+    def add_effect(self, event: SharedEventKey, reading: ClockReading, max_delay_s: float) -> None:
+        """Record a reaction, which never precedes its cause and rarely follows it by more than `max_delay_s`."""
+        self._causal_events.add(event, EventSighting(reading, is_effect=True, within_s=max_delay_s))
 
-    def add_concurrent_event(self, event: SharedEventKey, reading: ClockReading, within_s: float) -> None:
+    def add_concurrent_event(self, description: str, reading: ClockReading, within_s: float) -> None:
         """Record an event that all sources log within `within_s`. Sources that repeat it are ignored."""
-        self._concurrent_events.add(event, EventSighting(reading, 0, within_s))
+        self._concurrent_events.add(
+            (description,), EventSighting(reading, is_effect=False, within_s=within_s)
+        )
 
     def add_line(self, text: str, reading: ClockReading, lines: DuplicateLineIndex) -> None:
         """Index a line. If another stream has it too, record both readings as simultaneous."""
@@ -253,17 +256,10 @@ class ClockObservations:
             self.add_simultaneous(other, reading)
 
     def add_difference(
-        self,
-        reading: ClockReading,
-        clock: TimestampStretch,
-        min_s: float,
-        max_s: float,
-        reason: str,
-        *,
-        lag: bool = False,
+        self, reading: ClockReading, machine: str, ahead: Interval, reason: str, *, lag: bool = False
     ) -> None:
-        """Record that `clock` was `min_s` to `max_s` ahead of a reading."""
-        self.differences.add(ClockDifference(reading, clock, min_s, max_s, lag, reason))
+        """Record by how many seconds a machine's clock was ahead of a reading."""
+        self.differences.add(ClockDifference(reading, self.get_clock(machine), *ahead, lag, reason))
 
     def add_step(self, reading: ClockReading, step_s: float) -> None:
         """Record a clock step near a reading."""
@@ -272,27 +268,20 @@ class ClockObservations:
 
     def build_links(self) -> Iterator[ReadingLink]:
         """Yield links between sightings of the same event."""
-        for event, sightings in self._causal_events.iter_shared():
-            causes = [sighting for sighting in sightings if not sighting.rank]
-            if causes:
-                for sighting in sightings:
-                    if sighting.rank:
-                        yield ReadingLink(
-                            causes[0].at, sighting.at, 0.0, sighting.within_s, 3, True, str(event[0])
-                        )
-            else:
-                yield from _link_concurrent(
-                    str(event[0]),
-                    [sighting for sighting in sightings if sighting.within_s <= MAX_SIMULTANEOUS_DELAY_S],
-                )
-        for event, sightings in self._concurrent_events.iter_shared():
-            yield from _link_concurrent(
-                str(event[0]), [sighting for sighting in sightings if not sighting.repeated]
-            )
+        for (description, *_), sightings in self._causal_events.iter_shared():
+            cause = next((sighting for sighting in sightings if not sighting.is_effect), None)
+            if cause is None:  # Its prompt effects still happened at about the same time.
+                prompt = [effect for effect in sightings if effect.within_s <= MAX_SIMULTANEOUS_DELAY_S]
+                yield from _link_concurrent(description, prompt)
+                continue
+            for effect in (sighting for sighting in sightings if sighting.is_effect):
+                yield ReadingLink(cause.at, effect.at, 0.0, effect.within_s, PROOF, True, description)
+        for (description, *_), sightings in self._concurrent_events.iter_shared():
+            yield from _link_concurrent(description, [one for one in sightings if not one.repeated])
 
 
 def _link_concurrent(description: str, sightings: list[EventSighting]) -> Iterator[ReadingLink]:
     for sighting in sightings[1:]:
         yield ReadingLink(
-            sightings[0].at, sighting.at, -sighting.within_s, sighting.within_s, 1, False, description
+            sightings[0].at, sighting.at, -sighting.within_s, sighting.within_s, HEURISTIC, False, description
         )

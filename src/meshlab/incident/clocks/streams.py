@@ -1,8 +1,7 @@
 """Split a log's timestamps at date rollovers and clock jumps, before their year and zone are known.
 
-A stream holds all timestamps of one format in one log. Its continuous sections are called stretches, and each
-is corrected separately. Long pauses are recorded as gaps, because the clock may have been stepped forward in
-them.
+A stream holds all timestamps of one format in one log. Each of its continuous sections is corrected separately.
+Long pauses are recorded as gaps, because the clock may have been stepped forward in them.
 """
 
 from __future__ import annotations
@@ -12,6 +11,7 @@ from bisect import bisect_right
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
+from meshlab.incident.clocks.records import Interval, StepWindow
 from meshlab.incident.parse.timestamps import DAY_S, LEAP_YEAR, move_to_year
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ HOUR_S = 3600.0
 MAX_BACKWARD_JUMPS = 8
 """A stream with more backward jumps is treated as unordered."""
 MAX_GAPS = 8
-MAX_STRETCHES = 2_000
+MAX_SECTIONS = 2_000
 _MARCH_FIRST_TIMESTAMP = move_to_year(60 * DAY_S, LEAP_YEAR)
 """From 1 March, dates parsed in `LEAP_YEAR` need a shift that differs by one day in common years."""
 
@@ -40,13 +40,6 @@ _MARCH_FIRST_TIMESTAMP = move_to_year(60 * DAY_S, LEAP_YEAR)
 def apply_year(seconds: float, year: int) -> float:
     """Return the Unix time of a yearless timestamp in `year`, clamped to years 1 to 9999."""
     return move_to_year(seconds, min(max(year, 1), 9999))
-
-
-class LogGap(NamedTuple):
-    """Two consecutive timestamps that are far apart."""
-
-    before: float
-    after: float
 
 
 class ClockChange(NamedTuple):
@@ -57,7 +50,7 @@ class ClockChange(NamedTuple):
 
 
 @dataclass(eq=False, slots=True)
-class TimestampStretch:
+class TimestampSection:
     """Consecutive timestamps of a stream that one shift converts to the clock's UTC reading.
 
     Attributes
@@ -80,7 +73,7 @@ class TimestampStretch:
     high: float = -math.inf
     backward_jumps: int = 0
     rollovers: int = 0
-    gaps: list[LogGap] = field(default_factory=list)
+    gaps: list[StepWindow] = field(default_factory=list)
     shortest_gap_s: float = -math.inf
     zone_s: float | None = None
     clock_change: ClockChange | None = None
@@ -94,11 +87,16 @@ class TimestampStretch:
             return apply_year(self.low, (self.stream.year or LEAP_YEAR) + self.rollovers) - self.low - zone
         return self.rollovers * DAY_S - zone if missing == "date" else -zone
 
+    @property
+    def utc_span(self) -> Interval:
+        """The clock's first and last UTC reading."""
+        return Interval(self.low, self.high).shift(self.shift)
+
     def record_gap(self, before: float, after: float) -> None:
         """Keep a gap if it is among the `MAX_GAPS` longest."""
         if after - before < self.shortest_gap_s:
             return
-        self.gaps.append(LogGap(before, after))
+        self.gaps.append(StepWindow(before, after))
         if len(self.gaps) > MAX_GAPS:
             self.gaps.remove(min(self.gaps, key=lambda gap: gap.after - gap.before))
             self.shortest_gap_s = min(gap.after - gap.before for gap in self.gaps)
@@ -115,14 +113,14 @@ class TimestampStream:
     host_added
         A host, collector or log viewer prefixed the timestamps, in its own arbitrary zone.
     year
-        The year of the first stretch, for timestamps without one.
+        The year of the first section, for timestamps without one.
     pair_difference_s, pair_count
         For lines with an inner and an outer timestamp: the last sampled difference and the line count.
     """
 
     source: str
     machine: str
-    used_stretch_names: set[str]
+    used_section_names: set[str]
     lacks: str = ""
     resolution: float = 0.0
     program: str = ""
@@ -130,14 +128,14 @@ class TimestampStream:
     year: int | None = None
     unordered: bool = False
     """The lines are not chronological, so a backward jump does not indicate a clock step."""
-    stretches: list[TimestampStretch] = field(default_factory=list)
-    current_stretch: TimestampStretch = field(init=False, repr=False)
+    sections: list[TimestampSection] = field(default_factory=list)
+    current_section: TimestampSection = field(init=False, repr=False)
     last_timestamp: float = math.inf
     next_split_at: float = -math.inf
-    """The timestamp at which a new stretch must start: 1 March, if the year is missing."""
+    """The timestamp at which a new section must start: 1 March, if the year is missing."""
     pair_difference_s: float = 0.0
     pair_count: int = 0
-    _previous_stretch: TimestampStretch | None = None
+    _previous_section: TimestampSection | None = None
 
     def sample_pair(self, difference_s: float) -> bool:
         """Count a line with two timestamps. Return True at powers of two, and when their difference changes."""
@@ -150,14 +148,14 @@ class TimestampStream:
         self.pair_difference_s = difference_s
         return True
 
-    def read(self, seconds: float, line: int, lines: int = 1) -> TimestampStretch:
-        """Add the next timestamp in line order and return its stretch.
+    def read(self, seconds: float, line: int, lines: int = 1) -> TimestampSection:
+        """Add the next timestamp in line order and return its section.
 
         `line` and `lines` are the record's first line and length. Multi-line documents need not be chronological.
         """
-        if not self.stretches:
-            return self._start_stretch(seconds, line, 0, 0)
-        current = self.current_stretch
+        if not self.sections:
+            return self._start_section(seconds, line, 0, 0)
+        current = self.current_section
         delta_s = seconds - self.last_timestamp
         if 0 <= delta_s < MIN_GAP_S and seconds < self.next_split_at:
             self.last_timestamp = seconds
@@ -167,58 +165,58 @@ class TimestampStream:
         )
         if -tolerance_s <= delta_s < 0:
             return self._add_out_of_order(seconds)
-        previous_stretch = self._previous_stretch
-        # After the clocks went back by an hour, the log reaches the end of the previous stretch again.
+        previous_section = self._previous_section
+        # After the clocks went back by an hour, the log reaches the end of the previous section again.
         has_caught_up = delta_s >= 0 and self.last_timestamp - current.low > HOUR_S / 2
-        if previous_stretch and not has_caught_up and abs(seconds - previous_stretch.high) <= tolerance_s:
-            return previous_stretch
+        if previous_section and not has_caught_up and abs(seconds - previous_section.high) <= tolerance_s:
+            return previous_section
         rollover = self._detect_rollover(delta_s)
         if rollover:
-            return self._start_stretch(seconds, line, current.backward_jumps, current.rollovers + rollover)
+            return self._start_section(seconds, line, current.backward_jumps, current.rollovers + rollover)
         if delta_s < 0:
             if lines > 1 or line <= current.line or current.backward_jumps >= MAX_BACKWARD_JUMPS:
                 self.unordered = True
                 return self._add_out_of_order(seconds)
-            return self._start_stretch(seconds, line, current.backward_jumps + 1, current.rollovers)
+            return self._start_section(seconds, line, current.backward_jumps + 1, current.rollovers)
         current.record_gap(self.last_timestamp, seconds)
         if seconds >= self.next_split_at or (self.lacks and delta_s >= HOUR_S):
-            return self._start_stretch(seconds, line, current.backward_jumps, current.rollovers)
+            return self._start_section(seconds, line, current.backward_jumps, current.rollovers)
         self.last_timestamp = seconds
         return current
 
-    def read_many(self, seconds: np.ndarray, lines: np.ndarray) -> tuple[list[TimestampStretch], list[int]]:
-        """Apply `read` to an array. Return the stretches and the number of consecutive timestamps in each."""
+    def read_many(self, seconds: np.ndarray, lines: np.ndarray) -> tuple[list[TimestampSection], list[int]]:
+        """Apply `read` to an array. Return the sections and the number of consecutive timestamps in each."""
         delta_s = seconds[1:] - seconds[:-1]
         is_jump = (delta_s < 0) | (delta_s >= MIN_GAP_S)
         jump_indices = [*(is_jump.nonzero()[0] + 1).tolist(), len(seconds)]
-        stretches = []
+        sections = []
         counts = []
         index = 0
         while index < len(seconds):
-            stretch = self.read(seconds.item(index), lines.item(index))
+            section = self.read(seconds.item(index), lines.item(index))
             end = index + 1
             next_jump = jump_indices[bisect_right(jump_indices, index)]
-            if next_jump > end and stretch is self.current_stretch and self.last_timestamp == seconds[index]:
+            if next_jump > end and section is self.current_section and self.last_timestamp == seconds[index]:
                 end += int(seconds[end:next_jump].searchsorted(self.next_split_at))
                 self.last_timestamp = seconds.item(end - 1)
-            stretches.append(stretch)
+            sections.append(section)
             counts.append(end - index)
             index = end
-        return stretches, counts
+        return sections, counts
 
     def reset_dates(self) -> None:
         """Clear the inferred year and zones so that they can be resolved again."""
         self.year = None
-        for stretch in self.stretches:
-            stretch.zone_s = stretch.clock_change = None
+        for section in self.sections:
+            section.zone_s = section.clock_change = None
 
     def close(self) -> None:
-        """Extend the current stretch to the last timestamp. More timestamps can still be added."""
-        if self.stretches:
-            self.current_stretch.high = max(self.current_stretch.high, self.last_timestamp)
+        """Extend the current section to the last timestamp. More timestamps can still be added."""
+        if self.sections:
+            self.current_section.high = max(self.current_section.high, self.last_timestamp)
 
-    def _add_out_of_order(self, seconds: float) -> TimestampStretch:
-        current = self.current_stretch
+    def _add_out_of_order(self, seconds: float) -> TimestampSection:
+        current = self.current_section
         if self.unordered:
             current.high = max(current.high, self.last_timestamp)
             self.last_timestamp = seconds
@@ -238,22 +236,22 @@ class TimestampStream:
             return -1
         return 1 if delta_s < -max_backward_s else 0
 
-    def _start_stretch(
+    def _start_section(
         self, seconds: float, line: int, backward_jumps: int, rollovers: int
-    ) -> TimestampStretch:
+    ) -> TimestampSection:
         self.close()
-        if len(self.stretches) >= MAX_STRETCHES:
+        if len(self.sections) >= MAX_SECTIONS:
             self.last_timestamp = seconds
-            return self.current_stretch
-        name = f"{self.source}:{line}" if self.source in self.used_stretch_names else self.source
-        while name in self.used_stretch_names:
+            return self.current_section
+        name = f"{self.source}:{line}" if self.source in self.used_section_names else self.source
+        while name in self.used_section_names:
             name += "'"
-        self.used_stretch_names.add(name)
-        self._previous_stretch = self.stretches[-1] if self.stretches else None
-        self.current_stretch = TimestampStretch(self, name, line, seconds, seconds, backward_jumps, rollovers)
-        self.stretches.append(self.current_stretch)
+        self.used_section_names.add(name)
+        self._previous_section = self.sections[-1] if self.sections else None
+        self.current_section = TimestampSection(self, name, line, seconds, seconds, backward_jumps, rollovers)
+        self.sections.append(self.current_section)
         self.next_split_at = (
             _MARCH_FIRST_TIMESTAMP if self.lacks == "year" and seconds < _MARCH_FIRST_TIMESTAMP else math.inf
         )
         self.last_timestamp = seconds
-        return self.current_stretch
+        return self.current_section

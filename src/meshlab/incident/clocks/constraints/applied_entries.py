@@ -47,21 +47,21 @@ class AppliedEntryExtractor(ConstraintExtractor):
         self._compaction_count = 0
 
     def extract(self, record: LogRecord, reading: ClockReading, observations: ClockObservations) -> None:
-        stream = reading.stretch.stream
+        stream = reading.section.stream
         if record.kind:
-            started = self._start_times.get(stream, stream.stretches[0].low)
+            started = self._start_times.get(stream, stream.sections[0].low)
             if 0 <= reading.seconds - started <= REPLAY_WINDOW_S:
                 return
             for change in _MEMBERSHIP_FIELDS:
                 if record.fields.get(change):
                     observations.add_concurrent_event(
-                        (f"{change} {record.fields[change]}",), reading, APPLY_WINDOW_S
+                        f"{change} {record.fields[change]}", reading, APPLY_WINDOW_S
                     )
         elif match := _COMPACTION_PATTERN.search(
             record.text, max(0, record.text.find("compact") - _MAX_PREFIX_LENGTH)
         ):
             within_s = COMPACTION_WINDOW_S if match[1].startswith("finished") else APPLY_WINDOW_S
-            observations.add_concurrent_event((f"{match[1]} {match[2]}",), reading, within_s)
+            observations.add_concurrent_event(f"{match[1]} {match[2]}", reading, within_s)
             self._compaction_count += 1
             if self._compaction_count % COMPACTIONS_PER_THINNING == 0:
                 self.text_pattern = (

@@ -8,6 +8,7 @@ import re
 
 from meshlab.incident.clocks.constraints.interface import ConstraintExtractor
 from meshlab.incident.clocks.observations import ClockObservations, ClockReading
+from meshlab.incident.clocks.records import Interval
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.timestamps import parse_iso_timestamp
 
@@ -39,11 +40,5 @@ class CertificateTimeExtractor(ConstraintExtractor):
         if match[2] == "before":
             ahead = validity_bound.seconds - now.seconds - now.resolution
             reason = "it refused a certificate as not valid yet"
-            observations.add_difference(
-                reading,
-                observations.get_clock(ISSUER),
-                ahead,
-                ahead + MAX_CERTIFICATE_AGE_S,
-                reason,
-                lag=True,
-            )
+            issuer_ahead = Interval(ahead, ahead + MAX_CERTIFICATE_AGE_S)
+            observations.add_difference(reading, ISSUER, issuer_ahead, reason, lag=True)

@@ -17,10 +17,9 @@ class ApiRequestExtractor(ConstraintExtractor):
         fields = record.fields
         object_name = str(fields.get("object") if "/" in str(fields.get("object")) else record.subject)
         if record.kind == "deleted" and object_name:
-            observations.add_concurrent_event((f"{object_name} is deleted",), reading, REQUEST_WINDOW_S)
+            observations.add_concurrent_event(f"{object_name} is deleted", reading, REQUEST_WINDOW_S)
         if fields.get("audit_id"):
-            observations.add_concurrent_event((f"request {fields['audit_id']}",), reading, REQUEST_WINDOW_S)
+            observations.add_concurrent_event(f"request {fields['audit_id']}", reading, REQUEST_WINDOW_S)
         if fields.get("resource_version") and object_name:
-            observations.add_concurrent_event(
-                (f"{object_name} has version {fields['resource_version']}",), reading, REQUEST_WINDOW_S
-            )
+            write = f"{object_name} has version {fields['resource_version']}"
+            observations.add_concurrent_event(write, reading, REQUEST_WINDOW_S)

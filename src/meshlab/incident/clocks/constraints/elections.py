@@ -26,7 +26,7 @@ _VOTE_REQUEST_PATTERN = re.compile(
 
 
 class ElectionExtractor(ConstraintExtractor):
-    """Match campaigns, votes and leaders by Raft term. Causes are recorded with rank 0 and effects with rank 1."""
+    """Match campaigns, votes and leaders by Raft term."""
 
     kinds = ("election", "leader-known", "campaign", "follower")
     program = "etcd"
@@ -41,42 +41,35 @@ class ElectionExtractor(ConstraintExtractor):
             return
         term = record.fields.get("term")
         member = str(record.fields.get("member", ""))
-        stream = reading.stretch.stream
+        stream = reading.section.stream
         if record.program == "etcd" and member:
             observations.members.setdefault(member, stream)
         if not isinstance(term, int):
             return
         if record.kind == "election":
-            observations.add_causal_event(build_leader_key(record.program, member, term), 0, reading)
+            observations.add_cause(build_leader_key(record.program, member, term), reading)
         elif record.kind == "leader-known" and record.fields.get("leader") != member:
             max_delay_s = RESULT_DELAY_S if self._last_election_term.get(stream) == term else DAY_S
-            observations.add_causal_event(
-                build_leader_key(record.program, str(record.fields.get("leader", "")), term),
-                1,
-                reading,
-                max_delay_s,
-            )
+            leader = str(record.fields.get("leader", ""))
+            observations.add_effect(build_leader_key(record.program, leader, term), reading, max_delay_s)
         elif record.kind == "campaign" and (campaign := _CANDIDATE_PATTERN.search(record.text)):
-            observations.add_causal_event((f"{campaign[1]} asks for votes", int(campaign[2])), 0, reading)
+            observations.add_cause((f"{campaign[1]} asks for votes", int(campaign[2])), reading)
             self._last_election_term[stream] = int(campaign[2])
 
     def _extract_vote(self, text: str, reading: ClockReading, observations: ClockObservations) -> None:
         if request := _VOTE_REQUEST_PATTERN.search(text):
-            observations.add_causal_event(
-                (f"{request[1]} asks for votes", int(request[2])), 1, reading, VOTE_DELAY_S
-            )
-            self._last_election_term[reading.stretch.stream] = int(request[2])
+            candidate, term = request[1], int(request[2])
+            observations.add_effect((f"{candidate} asks for votes", term), reading, VOTE_DELAY_S)
+            self._last_election_term[reading.section.stream] = term
         elif cast := _VOTE_CAST_PATTERN.search(text):
-            voter = cast[1]
-            candidate = cast[2]
-            term = int(cast[3])
-            observations.add_causal_event((f"{candidate} asks for votes", term), 1, reading, VOTE_DELAY_S)
-            observations.add_causal_event((f"{voter} votes for {candidate}", term), 0, reading)
-            self._last_election_term[reading.stretch.stream] = term
-        elif (received := _VOTE_RECEIVED_PATTERN.search(text)) and received[1] != received[2]:
-            observations.add_causal_event(
-                (f"{received[2]} votes for {received[1]}", int(received[3])), 1, reading, VOTE_DELAY_S
-            )
+            voter, candidate, term = cast[1], cast[2], int(cast[3])
+            observations.add_effect((f"{candidate} asks for votes", term), reading, VOTE_DELAY_S)
+            observations.add_cause((f"{voter} votes for {candidate}", term), reading)
+            self._last_election_term[reading.section.stream] = term
+        elif received := _VOTE_RECEIVED_PATTERN.search(text):
+            candidate, voter, term = received[1], received[2], int(received[3])
+            if voter != candidate:
+                observations.add_effect((f"{voter} votes for {candidate}", term), reading, VOTE_DELAY_S)
 
 
 def build_leader_key(program: str, leader: str, term: int) -> SharedEventKey:

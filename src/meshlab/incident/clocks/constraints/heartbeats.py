@@ -18,7 +18,7 @@ _LEASE_PATH_PATTERN = re.compile(r"/kube-node-lease/leases/([\w.-]+)")
 
 
 class NodeLeaseExtractor(ConstraintExtractor):
-    """Match a node's first failed lease renewal (the cause, rank 0) to its NodeStatusUnknown event (rank 1)."""
+    """Match a node's first failed lease renewal to its effect, the NodeStatusUnknown event."""
 
     kinds = ("lease", "unhealthy")
 
@@ -26,10 +26,10 @@ class NodeLeaseExtractor(ConstraintExtractor):
         if record.kind == "lease":
             lease = _LEASE_PATH_PATTERN.search(record.text)
             if lease:
-                observations.add_causal_event((f"{lease[1]} does not renew its lease",), 0, reading)
+                observations.add_cause((f"{lease[1]} does not renew its lease",), reading)
         elif record.fields.get("reason") == "NodeStatusUnknown" and record.subject:
             estimated_failure = reading._replace(seconds=reading.seconds - MIN_DETECTION_DELAY_S)
             node = record.subject.rpartition("/")[2]
-            observations.add_causal_event(
-                (f"{node} does not renew its lease",), 1, estimated_failure, DETECTION_WINDOW_S
+            observations.add_effect(
+                (f"{node} does not renew its lease",), estimated_failure, DETECTION_WINDOW_S
             )

@@ -10,6 +10,7 @@ from typing import Any
 
 from meshlab.incident.clocks.constraints.interface import ConstraintExtractor
 from meshlab.incident.clocks.observations import UTC, ClockObservations, ClockReading
+from meshlab.incident.clocks.records import Interval
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.timestamps import parse_signed_duration
 
@@ -35,11 +36,9 @@ class MeasuredOffsetExtractor(ConstraintExtractor):
         node_time = parse_seconds(fields.get("node_time"))
         server_time = parse_seconds(fields.get("server_time"))
         if node_time is not None and server_time is not None:
-            self._add_ntp_offset(
-                observations.add_quoted_time(observations.get_writer_clock(reading), node_time, reading.line),
-                server_time - node_time,
-                observations,
-            )
+            clock = observations.get_writer_clock(reading)
+            quoted = observations.add_quoted_time(clock, node_time, reading.line)
+            self._add_ntp_offset(quoted, server_time - node_time, observations)
         elif record.timestamp is None:
             return
         elif record.kind == "sample":
@@ -53,41 +52,26 @@ class MeasuredOffsetExtractor(ConstraintExtractor):
                     reading, -behind_s if fields.get("way") == "fast" else behind_s, observations
                 )
             elif ahead_s is not None and peer:
+                peer_ahead = Interval(-PEER_PROBE_ERROR_S, PEER_PROBE_ERROR_S).shift(-ahead_s)
                 reason = "clock drift measured between etcd peers"
-                observations.add_difference(
-                    reading,
-                    observations.get_clock(peer),
-                    -ahead_s - PEER_PROBE_ERROR_S,
-                    -ahead_s + PEER_PROBE_ERROR_S,
-                    reason,
-                )
+                observations.add_difference(reading, peer, peer_ahead, reason)
             elif ahead_s is not None:
                 self._add_ntp_offset(reading, -ahead_s, observations)
 
     def _add_ntp_offset(
         self, reading: ClockReading, behind_s: float, observations: ClockObservations
     ) -> None:
-        reason = "offset measured against an NTP server"
-        observations.add_difference(
-            reading,
-            observations.get_clock(UTC),
-            behind_s - NTP_QUERY_ERROR_S,
-            behind_s + NTP_QUERY_ERROR_S,
-            reason,
-        )
+        server_ahead = Interval(-NTP_QUERY_ERROR_S, NTP_QUERY_ERROR_S).shift(behind_s)
+        observations.add_difference(reading, UTC, server_ahead, "offset measured against an NTP server")
 
     def _add_scrape_offset(
         self, record: LogRecord, reading: ClockReading, observations: ClockObservations
     ) -> None:
         value = parse_seconds(record.fields.get("value"))
         if record.fields.get("metric") == "node_time_seconds" and record.subject and value:
-            ahead_s = value - reading.seconds
+            node_ahead = Interval(-SCRAPE_DURATION_S, 0.0).shift(value - reading.seconds)
             observations.add_difference(
-                reading,
-                observations.get_clock(record.subject),
-                ahead_s - SCRAPE_DURATION_S,
-                ahead_s,
-                "node time scraped by Prometheus",
+                reading, record.subject, node_ahead, "node time scraped by Prometheus"
             )
 
 

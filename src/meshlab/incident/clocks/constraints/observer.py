@@ -14,7 +14,7 @@ MAX_POLL_DELAY_S = 10.0
 
 
 class ObserverSampleExtractor(ConstraintExtractor):
-    """Order logged boots and elections (causes, rank 0) before the samples that first report them (rank 1)."""
+    """Order logged boots and elections before the samples that first report them."""
 
     kinds = ("booted", "sample")
 
@@ -27,18 +27,14 @@ class ObserverSampleExtractor(ConstraintExtractor):
         if not isinstance(answer, Mapping):
             boot = record.fields.get("boot") or record.fields.get("boot_id")
             if boot and record.kind == "booted":
-                observations.add_causal_event((f"boot {boot}",), 0, reading)
+                observations.add_cause((f"boot {boot}",), reading)
             return
         if answer.get("boot_id"):
-            observations.add_causal_event((f"boot {answer['boot_id']}",), 1, reading, DAY_S)
+            observations.add_effect((f"boot {answer['boot_id']}",), reading, DAY_S)
         term = answer.get("term")
         leader = str(answer.get("leader") or "0").lstrip("0")
         if isinstance(term, int) and leader:
-            previous_term = self._terms.get(reading.stretch.stream, term)
-            self._terms[reading.stretch.stream] = term
-            observations.add_causal_event(
-                build_leader_key("etcd", leader, term),
-                1,
-                reading,
-                MAX_POLL_DELAY_S if previous_term < term else DAY_S,
-            )
+            previous_term = self._terms.get(reading.section.stream, term)
+            self._terms[reading.section.stream] = term
+            max_delay_s = MAX_POLL_DELAY_S if previous_term < term else DAY_S
+            observations.add_effect(build_leader_key("etcd", leader, term), reading, max_delay_s)

@@ -24,7 +24,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from meshlab.incident.clocks.observations import ReadingLink
-from meshlab.incident.clocks.solver.reference_clocks import ClockKey
+from meshlab.incident.clocks.records import ClockKey, Interval
 
 SLACK_S = 3.0
 """A smaller contradiction is not treated as a clock step."""
@@ -54,9 +54,6 @@ class OffsetBound(NamedTuple):
     link: ReadingLink
 
 
-Span = tuple[float, float]
-
-
 class OneSidedBound(NamedTuple):
     """A lower or an upper limit on the difference between two offsets.
 
@@ -67,7 +64,7 @@ class OneSidedBound(NamedTuple):
     lag
         How far inside the limit the difference usually is, at most. It is infinite if that is unknown.
     weight
-        The strength of one observation: 1 for a heuristic, and 3 for causality or a measurement.
+        The strength of one observation: `HEURISTIC` or `PROOF`.
     occasions
         The number of independent observations. With 0, this side has no limit.
     slack
@@ -110,9 +107,9 @@ class ClockAgreement:
     """
 
     clock: ClockKey
-    span: Span
+    span: Interval
     other: ClockKey
-    other_span: Span
+    other_span: Interval
     low: OneSidedBound
     high: OneSidedBound
     first_link: ReadingLink
@@ -127,11 +124,23 @@ class ClockAgreement:
         high_cost = self.high.compute_cost(self.high.bound - offset)
         return float(low_cost + high_cost)
 
+    def involves(self, key: ClockKey) -> bool:
+        return key in (self.clock, self.other)
+
+    def get_span(self, key: ClockKey) -> Interval:
+        """Return the first and last position on one of the two clocks."""
+        return self.span if key == self.clock else self.other_span
+
     @property
     def is_bounded(self) -> bool:
         """Whether the offset is limited on both sides, by hard bounds or by a short usual delay."""
         has_both_bounds = self.low.occasions > 0 and self.high.occasions > 0
         return has_both_bounds or min(self.low.lag, self.high.lag) < MAX_INFORMATIVE_LAG_S
+
+    @property
+    def weight(self) -> int:
+        """The strength of the evidence on the better supported side."""
+        return max(side.weight * side.occasions for side in (self.low, self.high))
 
     @property
     def slack(self) -> float:
@@ -183,7 +192,7 @@ def _convert_bound(bound: OffsetBound) -> ClockAgreement:
         low = OneSidedBound(link.min_s, math.inf, link.weight, occasions=1)
         high = OneSidedBound(link.max_s, math.inf, link.weight, occasions=1)
 
-    span, other_span = (position, position), (other_position, other_position)
+    span, other_span = Interval(position, position), Interval(other_position, other_position)
     if clock <= other:
         return ClockAgreement(clock, span, other, other_span, low, high, link, link)
     # Swapping the clocks negates the difference, so the two limits change sides.
@@ -202,14 +211,11 @@ def _merge_agreements(earlier: ClockAgreement, later: ClockAgreement) -> ClockAg
     """Merge two consecutive agreements. Each side keeps the tighter limit."""
     low = max(earlier.low, later.low, key=lambda side: side.bound)
     high = min(earlier.high, later.high, key=lambda side: side.bound)
-    is_new_occasion = later.span[0] - earlier.span[1] > OCCASION_S
+    is_new_occasion = later.span.low - earlier.span.high > OCCASION_S
     return replace(
         earlier,
-        span=(earlier.span[0], max(earlier.span[1], later.span[1])),
-        other_span=(
-            min(earlier.other_span[0], later.other_span[0]),
-            max(earlier.other_span[1], later.other_span[1]),
-        ),
+        span=earlier.span.cover(later.span),
+        other_span=earlier.other_span.cover(later.other_span),
         low=_count_occasions(low, earlier.low.occasions, later.low.occasions, is_new_occasion),
         high=_count_occasions(high, earlier.high.occasions, later.high.occasions, is_new_occasion),
         last_link=later.last_link,

@@ -4,6 +4,8 @@ import math
 from collections.abc import Hashable, Mapping
 from typing import NamedTuple
 
+from meshlab.incident.clocks.records import Interval
+
 type Edges[Node: Hashable] = dict[tuple[Node, Node], float]
 """Maps (a, b) to an upper bound on offset(b) - offset(a)."""
 EPSILON_S = 1e-6
@@ -32,7 +34,12 @@ def make_consistent[Node: Hashable](edges: Edges[Node]) -> tuple[Edges[Node], li
     return edges, widened_cycles
 
 
-def solve_bounds[Node: Hashable](edges: Edges[Node], root: Node) -> dict[Node, tuple[float, float]]:
+def is_consistent[Node: Hashable](edges: Edges[Node]) -> bool:
+    """Return whether some offsets satisfy all bounds."""
+    return not _find_negative_cycle(edges)
+
+
+def solve_bounds[Node: Hashable](edges: Edges[Node], root: Node) -> dict[Node, Interval]:
     """Return each node's offset interval relative to `root`. The edges must be consistent.
 
     The tightest bounds are shortest paths (Bellman-Ford).
@@ -40,14 +47,14 @@ def solve_bounds[Node: Hashable](edges: Edges[Node], root: Node) -> dict[Node, t
     Examples
     --------
     >>> solve_bounds({("observer", "m"): 5.5, ("m", "observer"): -5.0}, "observer")
-    {'observer': (0.0, 0.0), 'm': (5.0, 5.5)}
+    {'observer': Interval(low=0.0, high=0.0), 'm': Interval(low=5.0, high=5.5)}
     """
     start = {node: math.inf for edge in edges for node in edge} | {root: 0.0}
     upper, _, _ = _run_bellman_ford(edges, start)
     lower, _, _ = _run_bellman_ford(
         {(target, source): length for (source, target), length in edges.items()}, start
     )
-    return {node: (0.0 - lower[node], upper[node]) for node in start}
+    return {node: Interval(0.0 - lower[node], upper[node]) for node in start}
 
 
 def _find_negative_cycle[Node: Hashable](edges: Edges[Node]) -> list[tuple[Node, Node]]:

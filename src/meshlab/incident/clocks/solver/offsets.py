@@ -1,45 +1,49 @@
-"""Compute absolute clock offsets from relative constraints and a choice of reference clocks.
+"""Compute absolute clock offsets from relative agreements and a choice of reference clocks.
 
-An offset is true time minus a clock's reading. It is computed per era, the period between two sudden
-adjustments of a clock. Eras are the nodes of a graph whose edges bound the difference between two offsets.
+The segments of the clocks are the nodes of a graph whose edges bound the difference between two offsets.
 """
 
 import math
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
+from meshlab.incident.clocks.records import ClockSegment, Interval
 from meshlab.incident.clocks.solver.agreements import ClockAgreement
-from meshlab.incident.clocks.solver.bounds import Edges, WidenedCycle, make_consistent, solve_bounds
+from meshlab.incident.clocks.solver.bounds import (
+    Edges,
+    WidenedCycle,
+    is_consistent,
+    make_consistent,
+    solve_bounds,
+)
 from meshlab.incident.clocks.solver.reference_clocks import (
     DEFAULT_CLOCK_ERROR_S,
     SKEW_THRESHOLD_S,
     TRUE_TIME,
-    Era,
     rank_reference_offsets,
 )
-from meshlab.incident.clocks.solver.steps import ClockPlacement, find_linked_eras
+from meshlab.incident.clocks.solver.steps import ClockPlacement, find_linked_segments
 
 AGREEING_CLOCK_ERROR_S = 0.25
 """The assumed error of clocks that agree with each other."""
 OPEN_INTERVAL_THRESHOLD_S = 600.0
 """An interval wider than this has only one real bound; the other is a placeholder such as "within a day"."""
-Interval = tuple[float, float]
 
 
 def solve_offsets(
-    placement: ClockPlacement, constraints: Sequence[ClockAgreement]
-) -> tuple[dict[Era, Interval], list[WidenedCycle[Era]]]:
-    """Return each era's offset interval (true time = reading + offset) and the conflicts that were widened."""
-    edges = _build_edges(placement, constraints)
-    era_offsets: dict[Era, Interval] = {}
-    widened_cycles: list[WidenedCycle[Era]] = []
+    placement: ClockPlacement, agreements: Sequence[ClockAgreement]
+) -> tuple[dict[ClockSegment, Interval], list[WidenedCycle[ClockSegment]]]:
+    """Return each segment's offset interval (true time = reading + offset) and the conflicts that were widened."""
+    edges = _build_edges(placement, agreements)
+    segment_offsets: dict[ClockSegment, Interval] = {}
+    widened_cycles: list[WidenedCycle[ClockSegment]] = []
     for group in placement.groups:
         group_edges, cycles = make_consistent(
             {pair: limit for pair, limit in edges.items() if pair[0] in group}
         )
         widened_cycles += cycles
-        era_offsets |= solve_bounds(_anchor_to_true_time(group_edges, group), TRUE_TIME)
-    return era_offsets, widened_cycles
+        segment_offsets |= solve_bounds(_anchor_to_true_time(group_edges, group), TRUE_TIME)
+    return segment_offsets, widened_cycles
 
 
 def close_open_bound(offset: Interval) -> Interval:
@@ -50,80 +54,80 @@ def close_open_bound(offset: Interval) -> Interval:
 
     Examples
     --------
-    >>> close_open_bound((-86406.0, -6.0)), close_open_bound((5.0, 7.0))
-    ((-12.0, -6.0), (5.0, 7.0))
+    >>> close_open_bound(Interval(-86406.0, -6.0)), close_open_bound(Interval(5.0, 7.0))
+    (Interval(low=-12.0, high=-6.0), Interval(low=5.0, high=7.0))
     """
     low, high = offset
     nearest = min(max(0.0, low), high)
     if high - low <= OPEN_INTERVAL_THRESHOLD_S or abs(nearest) > OPEN_INTERVAL_THRESHOLD_S:
         return offset
     slack = max(SKEW_THRESHOLD_S, abs(nearest))
-    return max(low, nearest - slack), min(high, nearest + slack)
+    return Interval(max(low, nearest - slack), min(high, nearest + slack))
 
 
-def _anchor_to_true_time(edges: Edges[Era], group: Mapping[Era, float]) -> Edges[Era]:
+def _anchor_to_true_time(
+    edges: Edges[ClockSegment], group: Mapping[ClockSegment, float]
+) -> Edges[ClockSegment]:
     """Add the assumption that clocks which can be correct are correct.
 
     Two or more agreeing clocks are assumed accurate to a quarter of a second. Otherwise a wider limit is used.
     """
-    _, reference = rank_reference_offsets(group)[0]
-    ranked = sorted((abs(offset - reference), clock) for clock, offset in group.items() if clock != TRUE_TIME)
-    candidates = [clock for distance, clock in ranked if distance <= SKEW_THRESHOLD_S] or [ranked[0][1]]
+    reference = rank_reference_offsets(group)[0].offset
+    distances = {
+        segment: abs(offset - reference) for segment, offset in group.items() if segment != TRUE_TIME
+    }
+    ranked = sorted(distances, key=lambda segment: (distances[segment], segment))
+    candidates = [segment for segment in ranked if distances[segment] <= SKEW_THRESHOLD_S] or ranked[:1]
     for limit in (AGREEING_CLOCK_ERROR_S, DEFAULT_CLOCK_ERROR_S, SKEW_THRESHOLD_S):
-        anchored_edges = _limit_offsets(edges, candidates, limit)
-        trusted_clocks = candidates
-        if make_consistent(anchored_edges)[1]:
-            anchored_edges = edges
-            trusted_clocks = []
-            for clock in candidates:
-                trial = _limit_offsets(anchored_edges, [clock], limit)
-                if not make_consistent(trial)[1]:
-                    anchored_edges = trial
-                    trusted_clocks = [*trusted_clocks, clock]
-        if (
-            len({name for (name, _), _ in trusted_clocks}) > 1
-            or TRUE_TIME in group
-            or (trusted_clocks and limit > AGREEING_CLOCK_ERROR_S)
-        ):
-            return anchored_edges
+        trusted = candidates
+        if not is_consistent(_limit_offsets(edges, candidates, limit)):
+            trusted = []
+            for segment in candidates:
+                if is_consistent(_limit_offsets(edges, [*trusted, segment], limit)):
+                    trusted.append(segment)
+        clock_names = {segment.clock.name for segment in trusted}
+        if len(clock_names) > 1 or TRUE_TIME in group or (trusted and limit > AGREEING_CLOCK_ERROR_S):
+            return _limit_offsets(edges, trusted, limit)
     return edges
 
 
-def _limit_offsets(edges: Edges[Era], clocks: Sequence[Era], limit: float) -> Edges[Era]:
+def _limit_offsets(
+    edges: Edges[ClockSegment], clocks: Sequence[ClockSegment], limit: float
+) -> Edges[ClockSegment]:
     """Return the edges with `clocks` constrained to within `limit` seconds of true time."""
     pairs = [pair for clock in clocks for pair in ((TRUE_TIME, clock), (clock, TRUE_TIME))]
     return edges | {pair: min(limit, edges.get(pair, math.inf)) for pair in pairs}
 
 
-def _build_edges(placement: ClockPlacement, constraints: Sequence[ClockAgreement]) -> Edges[Era]:
-    """Bound each pair of eras using the constraints that the placement satisfies."""
+def _build_edges(placement: ClockPlacement, agreements: Sequence[ClockAgreement]) -> Edges[ClockSegment]:
+    """Bound each pair of segments using the agreements that the placement satisfies."""
     relative_offsets = {clock: offset for group in placement.groups for clock, offset in group.items()}
-    pairs: dict[tuple[Era, Era], list[ClockAgreement]] = defaultdict(list)
-    for constraint in constraints:
-        era, other_era = find_linked_eras(constraint, placement.cuts)
+    pairs: dict[tuple[ClockSegment, ClockSegment], list[ClockAgreement]] = defaultdict(list)
+    for agreement in agreements:
+        segment, other_segment = find_linked_segments(agreement, placement.steps)
         if (
-            era != other_era
-            and era in relative_offsets
-            and other_era in relative_offsets
-            and not constraint.compute_cost(relative_offsets[other_era] - relative_offsets[era])
+            segment != other_segment
+            and segment in relative_offsets
+            and other_segment in relative_offsets
+            and not agreement.compute_cost(relative_offsets[other_segment] - relative_offsets[segment])
         ):
-            pairs[era, other_era].append(constraint)
-    edges: Edges[Era] = {}
-    for (era, other_era), satisfied in pairs.items():
+            pairs[segment, other_segment].append(agreement)
+    edges: Edges[ClockSegment] = {}
+    for (segment, other_segment), satisfied in pairs.items():
         low, high = _estimate_difference(satisfied)
-        edges[era, other_era] = high
-        edges[other_era, era] = -low
+        edges[segment, other_segment] = high
+        edges[other_segment, segment] = -low
     return edges
 
 
-def _estimate_difference(constraints: Sequence[ClockAgreement]) -> Interval:
-    """Combine the constraints on one pair of eras into an interval.
+def _estimate_difference(agreements: Sequence[ClockAgreement]) -> tuple[float, float]:
+    """Combine the agreements on one pair of segments into an interval.
 
     Hard bounds limit one or both sides. Delays are modeled as exponential with `lag` as the 99th percentile, so
     the smallest of n delays has a 99th percentile of `lag / n`.
     """
-    lows = sorted(constraint.low for constraint in constraints if constraint.low.occasions)
-    highs = sorted(constraint.high for constraint in constraints if constraint.high.occasions)
+    lows = sorted(agreement.low for agreement in agreements if agreement.low.occasions)
+    highs = sorted(agreement.high for agreement in agreements if agreement.high.occasions)
     low = lows[-1].bound if lows else -math.inf
     high = highs[0].bound if highs else math.inf
     if low > high:
