@@ -28,8 +28,7 @@ def process_input(kind: str, path: Path) -> None:
 
 
 def _process_spec(path: Path) -> None:
-    from meshlab.importers.graphml import to_graphml
-    from meshlab.importers.node_link import to_node_link
+    from meshlab.importers.node_link import to_graphml, to_node_link
     from meshlab.importers.to_mermaid import to_mermaid
     from meshlab.model import Topology
     from meshlab.model.spec import dump, load, parse

@@ -11,9 +11,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshlab.importers import import_design
-from meshlab.importers.graphml import to_graphml
 from meshlab.importers.mermaid import Edge, Flowchart, Node, Subgraph, read, write
-from meshlab.importers.node_link import to_node_link
+from meshlab.importers.node_link import to_graphml, to_node_link
 from meshlab.importers.to_mermaid import build_flowchart, to_mermaid
 from meshlab.model import InputError, MachineGroup
 from meshlab.model.spec import dump, parse, reference

@@ -57,11 +57,11 @@ def extend_and_map_names(base: Topology, partial_spec: PartialSpec) -> tuple[Top
     )
     pairs = match_machines(base_machines, partial_spec.find_all(Machine))
     names = {machine.name: machine.name for machine in base.machines} | {
-        node.name: partial_component.name for partial_component, node in pairs
+        node.name: part.name for part, node in pairs
     }
     components: dict[str, Component] = {component.name: component for component in base}
-    for partial_component, node in pairs:
-        components[partial_component.name] = _update_machine(base.machine(partial_component.name), node)
+    for part, node in pairs:
+        components[part.name] = _update_machine(base.machine(part.name), node)
     notes = [
         f"{node.location}: {node.name} is not a machine of the spec"
         for node in partial_spec.find_all(Machine)
@@ -71,17 +71,15 @@ def extend_and_map_names(base: Topology, partial_spec: PartialSpec) -> tuple[Top
     applications: list[Workload] = []
     new_names: dict[str, str] = {}
     kept_names: dict[str, str] = {}
-    for partial_component in (*partial_spec.find_all(Workload), *partial_spec.find_all(Application)):
-        partial_component = map_nodes_to_machines(partial_component, names)
-        if existing_workload := next(_find_existing_workloads(base, partial_component), None):
-            notes.append(
-                f"{partial_component.location}: already in the spec as {existing_workload.name}, which was kept"
-            )
-            kept_names[partial_component.name] = existing_workload.name
+    for part in (*partial_spec.find_all(Workload), *partial_spec.find_all(Application)):
+        part = map_nodes_to_machines(part, names)
+        if existing_workload := next(_find_existing_workloads(base, part), None):
+            notes.append(f"{part.location}: already in the spec as {existing_workload.name}, which was kept")
+            kept_names[part.name] = existing_workload.name
             continue
-        application = _build_application(partial_component, components, updated_names)
+        application = _build_application(part, components, updated_names)
         application = replace(application, part_of=new_names.get(application.part_of, ""))
-        new_names[partial_component.name] = application.name
+        new_names[part.name] = application.name
         components[application.name] = application
         updated_names.add(application.name)
         applications.append(application)
@@ -101,7 +99,7 @@ def extend_and_map_names(base: Topology, partial_spec: PartialSpec) -> tuple[Top
         has_unread_nodes = any(gap.startswith((f"{NODES}:", f"{NODE_STATES}:")) for gap in partial_spec.gaps)
         all_matched = not has_unread_nodes and len(pairs) == len(partial_spec.find_all(Machine))
         topology = without_gaps(topology, GAP_KEYS if all_matched else set(GAP_KEYS) - {NODES})
-    gaps = _coverage_gaps(base, partial_spec, {partial_component.name for partial_component, _ in pairs})
+    gaps = _coverage_gaps(base, partial_spec, {part.name for part, _ in pairs})
     return with_workload_gaps(topology, gaps), final_names
 
 
@@ -141,37 +139,37 @@ def without_gaps(topology: Topology, keys: Collection[str]) -> Topology:
     return topology
 
 
-def _find_existing_workloads(base: Topology, partial_component: PartialComponent) -> Iterator[Workload]:
+def _find_existing_workloads(base: Topology, part: PartialComponent) -> Iterator[Workload]:
     for workload in base.workloads:
-        if workload.role == partial_component.ids.get("profile") and (
+        if workload.role == part.ids.get("profile") and (
             workload.role == "vault"
-            or workload.name == partial_component.name
-            or set(workload.machines) & set(partial_component.get("machines", ()))
+            or workload.name == part.name
+            or set(workload.machines) & set(part.get("machines", ()))
         ):
             yield workload
 
 
 def _build_application(
-    partial_component: PartialComponent, components: dict[str, Component], updated: set[str]
+    part: PartialComponent, components: dict[str, Component], updated: set[str]
 ) -> Workload:
-    """Build an imported workload, replacing its namesake in `components` unless that name is in `updated`.
+    """Build an imported workload, replacing the one of its name in `components` unless that name is in `updated`.
 
     Generated names are truncated so that they stay within 63 characters with their suffix.
     """
-    fields = {key: value for key, value in partial_component.fields.items() if key not in PROFILE_FIELDS}
+    fields = {key: value for key, value in part.fields.items() if key not in PROFILE_FIELDS}
     gaps = (
-        describe_lost_role("plans must not deploy it", partial_component.get("chain_network", ""))
-        if partial_component.get("role")
+        describe_lost_role("plans must not deploy it", part.get("chain_network", ""))
+        if part.get("role")
         else ()
     )
-    if partial_component.get("role") == "vault":
+    if part.get("role") == "vault":
         fields["min_ready"] = fields.get("replicas", 1) // 2 + 1
-    namespace = partial_component.get("namespace", "default")
-    short_name = partial_component.ids.get("controller", partial_component.name)
+    namespace = part.get("namespace", "default")
+    short_name = part.ids.get("controller", part.name)
     names = (
-        partial_component.name,
+        part.name,
         f"{namespace}-{short_name}"[:63],
-        f"{partial_component.name[:51]}-application",
+        f"{part.name[:51]}-application",
     )
     for name in (*names, short_name):
         existing = components.get(name)
@@ -183,17 +181,17 @@ def _build_application(
             and (existing.namespace == namespace or (existing.namespace == "default" and not existing.labels))
         ):
             user_fields = {key: getattr(existing, key) for key in _USER_FIELDS}
-            all_gaps = (*partial_component.gaps, *gaps)
+            all_gaps = (*part.gaps, *gaps)
             if existing.software not in ("", UNKNOWN_STATEFUL) or existing.min_ready > 1:
                 fields["software"] = existing.software
                 all_gaps = tuple(gap for gap in all_gaps if not gap.startswith("software:"))
             return type(existing)(name=name, gaps=all_gaps, **(user_fields | fields))
     name = next(
         candidate
-        for candidate in chain(names, (f"{partial_component.name[:56]}-{n}" for n in count(2)))
+        for candidate in chain(names, (f"{part.name[:56]}-{n}" for n in count(2)))
         if candidate not in components
     )
-    return Application(name=name, gaps=(*partial_component.gaps, *gaps), **fields)
+    return Application(name=name, gaps=(*part.gaps, *gaps), **fields)
 
 
 def _update_machine(machine: Machine, node: PartialComponent) -> Machine:

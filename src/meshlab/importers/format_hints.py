@@ -2,7 +2,7 @@
 
 import re
 
-from meshlab.importers.snapshot.files.kubectl import HELM_HINT
+from meshlab.importers.snapshot.files.documents import HELM_HINT
 
 CLUSTER_HINT = "read the running cluster with `meshlab init --from-cluster` or `meshlab.connect()`"
 _HELM_VALUES = (

@@ -15,7 +15,7 @@ from meshlab.model.components import Machine
 from meshlab.model.topology import Topology
 
 
-def topology_of(snapshot: Snapshot, name: str = "") -> Topology:
+def topology_of(snapshot: Snapshot) -> Topology:
     """Return the cluster that a snapshot describes, with what the snapshot does not cover.
 
     Raises
@@ -30,7 +30,7 @@ def topology_of(snapshot: Snapshot, name: str = "") -> Topology:
         hint = "check the result of `kubectl get nodes`"
         raise InputError.single(origin, f"no machines found: {reason}", hint)
     check_machine_limit([len(partial_spec.find_all(Machine))], origin)
-    return build_valid_topology(partial_spec, normalize_name(name or snapshot.name) or "imported", origin)
+    return build_valid_topology(partial_spec, normalize_name(snapshot.name) or "imported", origin)
 
 
 def with_workloads(topology: Topology, snapshot: Snapshot) -> Topology:

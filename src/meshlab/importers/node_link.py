@@ -1,4 +1,4 @@
-"""A topology as JSON in networkx' node-link form."""
+"""A topology's graph as JSON in networkx' node-link form, and as GraphML for yEd, Gephi and Cytoscape."""
 
 import json
 from dataclasses import fields, is_dataclass
@@ -14,10 +14,10 @@ def to_node_link(topology: Topology) -> str:
     """
     import networkx as nx
 
-    return json.dumps(nx.node_link_data(plain_graph(topology), edges="edges"), indent=1)
+    return json.dumps(nx.node_link_data(_build_plain_graph(topology), edges="edges"), indent=1)
 
 
-def plain_graph(topology: Topology) -> Any:
+def _build_plain_graph(topology: Topology) -> Any:
     """Return the topology's graph with components replaced by JSON-compatible attributes."""
     import networkx as nx
 
@@ -45,3 +45,17 @@ def plain_value(value: Any) -> Any:
     if isinstance(value, (tuple, list)):
         return [plain_value(item) for item in value]
     return value
+
+
+def to_graphml(topology: Topology) -> str:
+    """Return GraphML for ``networkx.parse_graphml``. Non-scalar values are encoded as JSON."""
+    import networkx as nx
+
+    graph = _build_plain_graph(topology)
+    for _, data in graph.nodes(data=True):
+        data.update({key: _scalar(value) for key, value in data.items()})
+    return "\n".join(nx.generate_graphml(graph)) + "\n"
+
+
+def _scalar(value: Any) -> Any:
+    return value if isinstance(value, (bool, int, float, str)) else json.dumps(value)

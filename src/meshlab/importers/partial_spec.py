@@ -54,6 +54,12 @@ class PartialComponent:
         """Return a field's value, or the default if it is unspecified."""
         return self.fields.get(name, default)
 
+    def with_gaps(self, *gaps: str) -> PartialComponent:
+        return replace(self, gaps=(*self.gaps, *gaps))
+
+    def without_fields(self, *names: str) -> PartialComponent:
+        return replace(self, fields={key: value for key, value in self.fields.items() if key not in names})
+
 
 @dataclass(frozen=True)
 class UnclassifiedItem:
@@ -69,9 +75,8 @@ class PartialSpec:
     """Everything that one or more documents specify.
 
     `versions`, `networks` and `settings` hold fields of `Versions`, `Networks` and `ControlPlane`;
-    `field_locations` has
-    the source location of each. `absent` lists explicitly disabled component types, such as the overlay when
-    KubeSpan is off.
+    `field_locations` has the source location of each. `absent` lists explicitly disabled component types, such as the
+    overlay when KubeSpan is off.
 
     `left_out` lists skipped items, and `questions` those that the user can classify. `gaps` holds
     cluster-wide gaps, and `name` is the cluster's name. `ranges` holds the subnets configured on the machines'
@@ -108,11 +113,8 @@ class PartialSpec:
 
     @cached_property
     def _by_kind(self) -> dict[type[Component], tuple[PartialComponent, ...]]:
-        kinds = dict.fromkeys(component.kind for component in self.components)
-        return {
-            kind: tuple(component for component in self.components if component.kind is kind)
-            for kind in kinds
-        }
+        kinds = {component.kind for component in self.components}
+        return {kind: tuple(part for part in self.components if part.kind is kind) for kind in kinds}
 
     def find_first(self, kind: type[Component]) -> PartialComponent | None:
         """Return the first component of a type, or None."""
@@ -141,38 +143,39 @@ def merge(documents: Iterable[PartialSpec]) -> PartialSpec:
         document = _rename_machines(
             _mark_inferred_sites(document, [(second, first) for first, second in pairs]), new_renames
         )
-        merged = PartialSpec(
-            merge_duplicates((*previous.components, *document.components)),
-            {**document.versions, **previous.versions},
-            {**document.networks, **previous.networks},
-            {**document.settings, **previous.settings},
-            previous.absent | document.absent,
-            tuple(dict.fromkeys((*previous.drawn, *document.drawn))),
-            tuple(dict.fromkeys((*previous.left_out, *document.left_out))),
-            (*previous.questions, *document.questions),
-            {**document.field_locations, **previous.field_locations},
-            tuple(
-                dict.fromkeys((*previous.gaps, *document.gaps, *_find_cluster_conflicts(previous, document)))
-            ),
-            previous.name or document.name,
-            tuple(dict.fromkeys((*previous.ranges, *document.ranges))),
-            (*previous.classes, *document.classes),
-            previous.is_sketch or document.is_sketch,
-            previous.machine_configs or document.machine_configs,
-            previous.running or document.running,
-            previous.patches or document.patches,
-        )
+        merged = _combine(previous, document)
     present_kinds = {component.kind for component in merged.components}
     return replace(merged, absent=merged.absent - present_kinds)
 
 
+def _combine(first: PartialSpec, second: PartialSpec) -> PartialSpec:
+    """Combine two specs whose machines have the same names."""
+    return PartialSpec(
+        components=merge_duplicates((*first.components, *second.components)),
+        versions={**second.versions, **first.versions},
+        networks={**second.networks, **first.networks},
+        settings={**second.settings, **first.settings},
+        absent=first.absent | second.absent,
+        drawn=tuple(dict.fromkeys((*first.drawn, *second.drawn))),
+        left_out=tuple(dict.fromkeys((*first.left_out, *second.left_out))),
+        questions=(*first.questions, *second.questions),
+        field_locations={**second.field_locations, **first.field_locations},
+        gaps=tuple(dict.fromkeys((*first.gaps, *second.gaps, *_find_cluster_conflicts(first, second)))),
+        name=first.name or second.name,
+        ranges=tuple(dict.fromkeys((*first.ranges, *second.ranges))),
+        classes=(*first.classes, *second.classes),
+        is_sketch=first.is_sketch or second.is_sketch,
+        machine_configs=first.machine_configs or second.machine_configs,
+        running=first.running or second.running,
+        patches=first.patches or second.patches,
+    )
+
+
 def _with_cni(document: PartialSpec, other: PartialSpec) -> PartialSpec:
     """Talos' ``cni: none`` only means that Talos installs none, so another document may name the CNI."""
-    if document.versions.get("cni") in ("none", "other") and other.versions.get("cni") in (
-        "cilium",
-        "calico",
-    ):
-        return replace(document, versions={**document.versions, "cni": other.versions["cni"]})
+    cni = other.versions.get("cni")
+    if document.versions.get("cni") in ("none", "other") and cni in ("cilium", "calico"):
+        return replace(document, versions={**document.versions, "cni": cni})
     return document
 
 
@@ -200,7 +203,7 @@ def _mark_inferred_sites(
 
     def add_gap(component: PartialComponent) -> PartialComponent:
         gap = f"site: {component.location} lists unnamed machines in this site; assuming this is one of them"
-        return replace(component, gaps=(*component.gaps, gap))
+        return component.with_gaps(gap)
 
     parts = (add_gap(p) if p.kind is Machine and p.name in site_sources else p for p in document.components)
     return replace(document, components=tuple(parts)) if site_sources else document
@@ -213,11 +216,10 @@ def _choose_names(
     first_renames: dict[str, str] = {}
     second_renames: dict[str, str] = {}
     for first, second in pairs:
-        name = second.name if second.has_explicit_name and not first.has_explicit_name else first.name
-        if first.name != name:
-            first_renames[first.name] = name
-        if second.name != name:
-            second_renames[second.name] = name
+        if second.has_explicit_name and not first.has_explicit_name:
+            first_renames[first.name] = second.name
+        else:
+            second_renames[second.name] = first.name
     return first_renames, second_renames
 
 
@@ -262,11 +264,8 @@ def _identity_keys(component: PartialComponent) -> Iterable[tuple[str, str]]:
     if component.has_explicit_name:
         yield "hostname", component.name.lower()
     yield from ((kind, name.lower()) for kind, name in component.ids.items())
-    yield from (
-        ("address", address)
-        for address in (component.get("address"), *component.get("other_addresses", ()))
-        if address
-    )
+    addresses = (component.get("address"), *component.get("other_addresses", ()))
+    yield from (("address", address) for address in addresses if address)
 
 
 def are_compatible(machine: PartialComponent, other: PartialComponent) -> bool:
@@ -328,16 +327,9 @@ def _merge_components(first: PartialComponent, second: PartialComponent) -> Part
             values[key] = tuple(dict.fromkeys((*first_value, *second_value)))
         elif key in guessed_fields and key in certain_fields:
             values[key] = second_value
-        elif (
-            first_value != second_value
-            and key in certain_fields
-            and not (
-                key == "address"
-                and (
-                    _has_secondary_address(first, second_value) or _has_secondary_address(second, first_value)
-                )
-            )
-        ):
+        elif key == "address" and _is_secondary_address(first, second):
+            continue
+        elif first_value != second_value and key in certain_fields:
             disagreements.append(
                 _describe_conflict(key, first_value, first.locate(key), second_value, second.locate(key))
             )
@@ -398,27 +390,22 @@ def _unresolved_gaps(component: PartialComponent, settled: Iterable[str]) -> lis
     return [gap for gap in component.gaps if gap.partition(":")[0].replace("-", "_") not in set(settled)]
 
 
-def _has_secondary_address(component: PartialComponent, address: Any) -> bool:
-    return address in component.get("other_addresses", ())
+def _is_secondary_address(first: PartialComponent, second: PartialComponent) -> bool:
+    """Return whether either description lists the other's address among its further ones."""
+    pairs = ((first, second), (second, first))
+    return any(one.get("address") in other.get("other_addresses", ()) for one, other in pairs)
 
 
 def _find_cluster_conflicts(first: PartialSpec, second: PartialSpec) -> list[str]:
     """Describe the cluster-wide settings on which two documents disagree."""
     conflicts = []
-    for first_values, second_values in (
-        (first.versions, second.versions),
-        (first.networks, second.networks),
-        (first.settings, second.settings),
-    ):
+    for section in ("versions", "networks", "settings"):
+        first_values, second_values = getattr(first, section), getattr(second, section)
         for key in sorted(first_values.keys() & second_values.keys()):
             if first_values[key] != second_values[key]:
-                places = (
-                    first.field_locations.get(key, "one document"),
-                    second.field_locations.get(key, "another"),
-                )
-                conflicts.append(
-                    _describe_conflict(key, first_values[key], places[0], second_values[key], places[1])
-                )
+                here = first.field_locations.get(key, "one document")
+                there = second.field_locations.get(key, "another")
+                conflicts.append(_describe_conflict(key, first_values[key], here, second_values[key], there))
     for disabling_spec, other_spec in ((first, second), (second, first)):
         for kind in sorted(disabling_spec.absent, key=lambda kind: kind.kind):
             if component := other_spec.find_first(kind):

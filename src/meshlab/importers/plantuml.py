@@ -6,8 +6,8 @@ Follows plantuml.com/deployment-diagram, including standard library macros (C4, 
 import re
 from collections.abc import Iterator
 
-from meshlab.base.errors import InputError, Problem
-from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
+from meshlab.base.errors import InputError
+from meshlab.importers.mermaid.chart import ChartBuilder, Edge, Flowchart, Node, Subgraph
 
 KIND = "plantuml"
 
@@ -79,18 +79,15 @@ def _is_multiline_note(line: str) -> bool:
     return line.startswith(("note", "legend")) and ":" not in line and not line.startswith('note "')
 
 
-class _PlantUmlParser:
+class _PlantUmlParser(ChartBuilder):
     def __init__(self, file: str) -> None:
-        self.file = file
+        super().__init__(file)
         self.boxes: dict[str, Node | Subgraph] = {}
-        self.edges: list[Edge] = []
-        self.unread: list[Problem] = []
-        self.open_subgraphs: list[str] = []
 
     def read(self, lines: Iterator[tuple[int, str]]) -> Flowchart:
         for number, line in lines:
             if line.startswith("}"):
-                self.open_subgraphs = self.open_subgraphs[:-1]
+                self.open_ids = self.open_ids[:-1]
             elif arrow := _ARROW.fullmatch(line):
                 self.add_arrow(arrow, number)
             elif _IGNORED_STATEMENT.match(line):
@@ -101,11 +98,10 @@ class _PlantUmlParser:
                 label = "\n".join(self.read_multiline_label(lines)) if box["open"] == "[" else ""
                 self.add_box(box, label, number)
             else:
-                message = f"unrecognised PlantUML statement {line[:40]!r}"
-                self.unread.append(Problem(self.file, number, 0, message))
-        nodes = tuple(box for box in self.boxes.values() if isinstance(box, Node))
-        frames = tuple(box for box in self.boxes.values() if isinstance(box, Subgraph))
-        return Flowchart("TD", nodes, frames, tuple(self.edges), tuple(self.unread)).normalize(self.file)
+                self.report(number, f"unrecognised PlantUML statement {line[:40]!r}")
+        self.nodes = {id_: box for id_, box in self.boxes.items() if isinstance(box, Node)}
+        self.subgraphs = {id_: box for id_, box in self.boxes.items() if isinstance(box, Subgraph)}
+        return self.build()
 
     def read_multiline_label(self, lines: Iterator[tuple[int, str]]) -> Iterator[str]:
         """Yield the lines of a label up to its closing bracket."""
@@ -131,16 +127,9 @@ class _PlantUmlParser:
             argument[1] or argument[2].strip() for argument in _MACRO_ARGUMENT.finditer(match["given"])
         ]
         if re.match(r"(?:Bi)?Rel", match["macro"]) and len(arguments) > 1:
-            both = match["macro"].startswith("Bi")
-            self.edges.append(
-                Edge(
-                    _parse_id(arguments[0]),
-                    _parse_id(arguments[1]),
-                    _strip_markup("\n".join(arguments[2:3])),
-                    both,
-                    line=line,
-                )
-            )
+            source, target = map(_parse_id, arguments[:2])
+            label = _strip_markup("\n".join(arguments[2:3]))
+            self.edges.append(Edge(source, target, label, match["macro"].startswith("Bi"), line=line))
         elif arguments:
             label = (
                 "\n".join(_strip_markup(argument) for argument in arguments[1:] if argument) or arguments[0]
@@ -149,12 +138,11 @@ class _PlantUmlParser:
 
     def add(self, id_: str, label: str, line: int, *, frame: bool = False) -> None:
         """Add a node or, with `frame`, open a subgraph that contains the following elements."""
-        parent = self.open_subgraphs[-1] if self.open_subgraphs else ""
         kind = Subgraph if frame else Node
         if frame or id_ not in self.boxes:
-            self.boxes[id_] = kind(id_, label or id_, parent if parent != id_ else "", line)
+            self.boxes[id_] = kind(id_, label or id_, self.parent if self.parent != id_ else "", line)
         if frame:
-            self.open_subgraphs.append(id_)
+            self.open_ids.append(id_)
 
     def add_arrow(self, match: re.Match[str], line: int) -> None:
         ends = [_parse_id(match["a"]), _parse_id(match["b"])]

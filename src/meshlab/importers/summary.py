@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from meshlab.base.messages.sanitize import join_names
 from meshlab.importers.defaults.components import FROM_REFERENCE
 from meshlab.importers.interface import Gap, Imported
 from meshlab.model.assumptions.scope import GAP_KEYS
@@ -54,4 +55,4 @@ def _format_names(names: Sequence[str]) -> str:
     """Join names with commas and "and", truncating a long list."""
     if len(names) > _MAX_LISTED_NAMES:
         names = [*names[: _MAX_LISTED_NAMES - 1], f"{len(names) - _MAX_LISTED_NAMES + 1} more"]
-    return " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))
+    return join_names(names)

@@ -5,7 +5,7 @@ A gap is a "field: reason" note about a value that an import assumed or could no
 
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from meshlab.base.errors import InputError
@@ -36,7 +36,6 @@ from meshlab.importers.configs.terraform_source import VAR_FILE_SUFFIXES, Terraf
 from meshlab.importers.configs.topf import Topf
 from meshlab.importers.diagrams.importer import DiagramImporter
 from meshlab.importers.extend import extend_topology
-from meshlab.importers.folders import manifest_files
 from meshlab.importers.format_hints import (
     CLUSTER_HINT,
     guess_format,
@@ -45,15 +44,14 @@ from meshlab.importers.format_hints import (
     is_helm_values,
     is_spec,
 )
-from meshlab.importers.graphml import to_graphml
 from meshlab.importers.interface import Exporter, Imported, Importer
-from meshlab.importers.node_link import to_node_link
+from meshlab.importers.node_link import to_graphml, to_node_link
 from meshlab.importers.partial_spec import PartialSpec, check_machine_limit, merge
 from meshlab.importers.plugins import find_plugin_importer
 from meshlab.importers.snapshot import Record
 from meshlab.importers.snapshot.files import is_snapshot_source, read_snapshot, snapshot_from_exports
+from meshlab.importers.snapshot.files.documents import HELM_HINT
 from meshlab.importers.snapshot.files.export import Export
-from meshlab.importers.snapshot.files.kubectl import HELM_HINT
 from meshlab.importers.to_mermaid import to_mermaid
 from meshlab.importers.valid_topology import build_valid_topology
 from meshlab.model.assumptions.scope import WORKLOADS
@@ -85,13 +83,14 @@ EXPORTERS: dict[str, Exporter] = {
 
 DIAGRAM_LIMITS = Limits(size=2.0**18)
 """Diagrams are written by hand, so a larger file is unlikely to be one."""
+MAX_FILES = 20_000
+_SUFFIXES = (".yaml", ".yml", ".json")
 
 
 def import_design(
     *files: str | Path,
     element_kinds: Mapping[str, str] | None = None,
     extra_specs: Sequence[PartialSpec] = (),
-    path: str | Path | None = None,
     base: Topology | None = None,
 ) -> Imported:
     """Build one topology from design documents in any supported formats.
@@ -104,8 +103,6 @@ def import_design(
         The kinds of ambiguous elements, by their names in the documents: ``{"lb": "load-balancer"}``.
     extra_specs
         Partial specs from other sources, such as a running cluster. They take precedence over the files.
-    path
-        The first file, for callers that pass it by keyword.
     base
         A topology to add workloads to; see `extend_topology`. A spec among the files has the same effect.
 
@@ -114,8 +111,6 @@ def import_design(
     InputError
         A file is unreadable, has an unknown format, or describes no valid cluster.
     """
-    if path is not None:
-        files = (path, *files)
     reader = _SourceReader(element_kinds or {}, base)
     specs_by_file = reader.read(files)
     _require_single_cluster(specs_by_file)
@@ -129,9 +124,9 @@ def import_design(
         imported = Imported.from_topology(extend_topology(reader.base, partial_spec))
         return Imported(imported.topology, tuple(sorted(set(imported.gaps) - set(existing_gaps), key=str)))
     if not partial_spec.find_all(Machine):
-        skipped = (
-            describe_unrendered(reader.releases) if reader.releases else "; ".join(partial_spec.left_out[:3])
-        )
+        skipped = "; ".join(partial_spec.left_out[:3])
+        if reader.releases:
+            skipped = describe_unrendered(reader.releases)
         raise InputError.single(
             str(next(iter(files), "--live")),
             f"no machines found in the imported files{f' ({skipped})' * bool(skipped)}",
@@ -171,12 +166,9 @@ def detect_format(file: str | Path) -> str:
     if is_snapshot_source(file):
         return "an archive, such as a snapshot or a support bundle"
     text = read_text(file, JSON_LIMITS)
-    matching_importer = _select_importer(str(file), text)
-    return (
-        ""
-        if is_spec(text) or (isinstance(matching_importer, DiagramImporter) and not is_drawing(text))
-        else matching_importer.name
-    )
+    importer = _select_importer(str(file), text)
+    is_unknown = isinstance(importer, DiagramImporter) and not is_drawing(text)
+    return "" if is_unknown or is_spec(text) else importer.name
 
 
 def _select_importer(file: str, text: str) -> Importer:
@@ -251,20 +243,13 @@ class _SourceReader:
         ]
         resolved = resolve_tree(manifests)
         for export in self._folder_exports:
-            export.records = [
-                resolved_record
-                for record in export.records
-                if (resolved_record := resolved.get(record, record))
-            ]
+            export.records = list(filter(None, (resolved.get(record, record) for record in export.records)))
         snapshot = snapshot_from_exports(self._exports, name)
         self.releases = find_unrendered(snapshot)
         partial_spec = import_snapshot(snapshot)
         # A repository is still worth importing for its machines. A release that was named on its own is not.
-        if (
-            self.releases
-            and not self._folder_exports
-            and not (partial_spec.find_all(Application) or partial_spec.find_all(Workload))
-        ):
+        has_workloads = partial_spec.find_all(Application) or partial_spec.find_all(Workload)
+        if self.releases and not self._folder_exports and not has_workloads:
             raise unrendered_error(self.releases)
         self.specs_by_file[self._exports[0].file] = partial_spec
 
@@ -317,25 +302,23 @@ class _SourceReader:
     def _read_folder_file(self, file: str, folder: str) -> str:
         """Read one file of a folder, and return the reason if it is skipped."""
         text = _read_normalized_text(file)
-        matching_importer = _select_importer(file, text)
+        importer = _select_importer(file, text)
         if Path(file).name in KUSTOMIZATION_FILES and "kustomize.toolkit.fluxcd.io/" not in text:
             export = Export(file, [kustomization_record(text, file, folder)])
-        elif isinstance(matching_importer, Kubectl):
+        elif isinstance(importer, Kubectl):
             export = parse_intact_export(text, file)
         elif is_helm_values(file, text):
             return f"the file looks like Helm values; {HELM_HINT}"
-        elif isinstance(matching_importer, OmniClasses):
+        elif isinstance(importer, OmniClasses):
             self._read_file(file, text)
             return ""
-        elif isinstance(matching_importer, Talconfig | Topf | OmniTemplate):
+        elif isinstance(importer, Talconfig | Topf | OmniTemplate):
             self._definitions.setdefault(folder, {})[file] = text
             return ""
+        elif isinstance(importer, DiagramImporter):
+            return "not a manifest"
         else:
-            return (
-                "not a manifest"
-                if isinstance(matching_importer, DiagramImporter)
-                else f"{matching_importer.name}; name the file to import it"
-            )
+            return f"{importer.name}; name the file to import it"
         self._add(export)
         self._folder_exports.append(export)
         return ""
@@ -380,10 +363,10 @@ def import_text(text: str, file: str, element_kinds: Mapping[str, str] | None = 
         raise InputError.single(
             file, "the file looks like Helm values, which cannot be imported", HELM_HINT, 1
         )
-    matching_importer = _select_importer(file, text)
-    if isinstance(matching_importer, OmniTemplate) and OmniClasses().recognises(file, text):
-        return merge(reader.read(text, file, {}) for reader in (matching_importer, OmniClasses()))
-    if isinstance(matching_importer, DiagramImporter):
+    importer = _select_importer(file, text)
+    if isinstance(importer, OmniTemplate) and OmniClasses().recognises(file, text):
+        return merge(reader.read(text, file, {}) for reader in (importer, OmniClasses()))
+    if isinstance(importer, DiagramImporter):
         description, hint = ("", "") if is_documentation(file, text) else guess_format(text)
         if description:
             known_formats = f"known: {', '.join(importer.name for importer in IMPORTERS)}"
@@ -393,10 +376,28 @@ def import_text(text: str, file: str, element_kinds: Mapping[str, str] | None = 
             raise InputError.single(file, message, hint, 1)
         if len(text) > DIAGRAM_LIMITS.with_env_overrides().size:
             raise make_limit_error(file, "is too large to import as a diagram", "size")
-    return matching_importer.read(text, file, element_kinds or {})
+    return importer.read(text, file, element_kinds or {})
 
 
 def _derive_cluster_name(stem: str) -> str:
     """Name the cluster after its file, unless the file name is a number or a digest."""
     words = re.sub(r"[^A-Za-z0-9]+", "-", stem).strip("-").lower()
     return words[:63] if re.fullmatch(r"[a-z][a-z-]*\d*", words) else "imported"
+
+
+def manifest_files(folder: str) -> Iterator[str]:
+    """Yield the YAML and JSON files below a folder, sorted. Hidden folders and folder links are skipped.
+
+    Raises
+    ------
+    InputError
+        The folder has more than `MAX_FILES` entries.
+    """
+    entry_count = 0
+    for parent, folders, names in os.walk(folder):
+        folders[:] = sorted(name for name in folders if not name.startswith("."))
+        entry_count += len(names) + len(folders)
+        if entry_count > MAX_FILES:
+            raise InputError.single(folder, f"has more than {MAX_FILES:,} files", "name a subfolder")
+        paths = (Path(parent, name) for name in sorted(names) if name.lower().endswith(_SUFFIXES))
+        yield from (str(path) for path in paths if path.is_file() and not path.name.startswith("."))

@@ -5,7 +5,6 @@ Each replacement is recorded as a gap: a "field: reason" note about an assumed v
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Any
 
 from meshlab.base.errors import InputError
 from meshlab.importers.defaults import complete
@@ -37,38 +36,24 @@ def build_valid_topology(partial_spec: PartialSpec, name: str, origin: str) -> T
 
 def _drop_invalid_settings(partial_spec: PartialSpec, errors: Iterable[SpecViolation]) -> PartialSpec:
     """Remove the rejected ranges and Raft settings, and record each reason as a gap."""
+    networks = dict(partial_spec.networks)
+    components = partial_spec.components
+    gaps = list(partial_spec.gaps)
     for error in errors:
-        key = (
-            str(error.path[1]).replace("-", "_") if error.path[:1] == ("networks",) and error.path[1:] else ""
-        )
-        if key in partial_spec.networks:
-            remaining_values = {
-                other: value for other, value in partial_spec.networks.items() if other != key
-            }
-            gap = _describe_invalid_value(
-                key, partial_spec.field_locations.get(key, "the design"), partial_spec.networks[key], error
-            )
-            partial_spec = replace(partial_spec, networks=remaining_values, gaps=(*partial_spec.gaps, gap))
-        elif error.path[:1] == ("raft-groups",):
-            partial_spec = replace(
-                partial_spec,
-                components=tuple(
-                    _drop_raft_settings(component, error) for component in partial_spec.components
-                ),
-            )
-    return partial_spec
+        match error.path:
+            case ("networks", name, *_) if (key := str(name).replace("-", "_")) in networks:
+                place = partial_spec.field_locations.get(key, "the design")
+                value = networks.pop(key)
+                gaps.append(
+                    f"{key.replace('_', '-')}: {place} specifies {value}, which is invalid: {error.message}"
+                )
+            case ("raft-groups", *_):
+                components = tuple(_drop_raft_settings(component, error) for component in components)
+    return replace(partial_spec, networks=networks, components=components, gaps=tuple(gaps))
 
 
 def _drop_raft_settings(component: PartialComponent, error: SpecViolation) -> PartialComponent:
     if component.kind is not RaftGroup or not _RAFT_SETTINGS & component.fields.keys():
         return component
-    remaining_values = {key: value for key, value in component.fields.items() if key not in _RAFT_SETTINGS}
-    return replace(
-        component,
-        fields=remaining_values,
-        gaps=(*component.gaps, f"election: {component.location}: {error.message}"),
-    )
-
-
-def _describe_invalid_value(key: str, place: str, value: Any, error: SpecViolation) -> str:
-    return f"{key.replace('_', '-')}: {place} specifies {value}, which is invalid: {error.message}"
+    gap = f"election: {component.location}: {error.message}"
+    return component.without_fields(*_RAFT_SETTINGS).with_gaps(gap)

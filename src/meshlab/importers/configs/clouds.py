@@ -124,11 +124,8 @@ def import_non_aws_machines(resources: Resources, file: str) -> PartialSpec:
     left_out = []
     for resource in resources.find_by_type(*_SCHEMAS):
         location = f"{file}: {resource.address}"
-        name = (
-            resource.text("name")
-            or resource.text("display_name")
-            or resource.text("label")
-            or resource.display_name
+        name = next(
+            filter(None, map(resource.text, ("name", "display_name", "label"))), resource.display_name
         )
         if resource.data or resource.values.get("template") is True:
             continue
@@ -161,7 +158,7 @@ def _import_machine(
     resources: Resources, resource: Resource, schema: _MachineSchema, name: str, where: str
 ) -> Iterator[PartialComponent]:
     """Yield the machine's site and zone, then the machine."""
-    fields, gaps = role_by_names(name, resource.base.split(".")[-1], resource.path)
+    fields, gaps = role_by_names(name, resource.label, resource.path)
     if role := role_by_tags(resource.values):
         fields = {"role": role}
         gaps = ()
@@ -181,9 +178,8 @@ def _import_machine(
         sockets = as_number(next(iter(_iter_values_at(resource.values, schema.sockets)), 1)) or as_number(
             _first_value(resource.values, schema.sockets)
         )
-        threads = (
-            2 if schema.provider == "oci" and ".A1." not in str(type_name) else 1
-        )  # an OCPU is two vCPUs
+        # An OCPU is two vCPUs, except on Arm.
+        threads = 2 if schema.provider == "oci" and ".A1." not in str(type_name) else 1
         explicit_vcpus = as_number(_first_value(resource.values, "vcpus cpu.vcores cpu.hotplugged"))
         total = explicit_vcpus or cores * sockets * threads
         if total:
@@ -226,13 +222,8 @@ def _disks(resources: Resources, resource: Resource, schema: _MachineSchema) -> 
         )
     ]
     if resource.type == "libvirt_domain":
-        sizes = [
-            libvirt_volume.number("size")
-            if (libvirt_volume := resources.by_id(drive.get("volume_id")))
-            else 0.0
-            for drive in drives
-            if "volume_id" in drive
-        ]
+        images = (resources.by_id(drive["volume_id"]) for drive in drives if "volume_id" in drive)
+        sizes = [image.number("size") if image else 0.0 for image in images]
     yield from (Disk(f"disk{i}", size, "unknown", system=i == 0) for i, size in enumerate(sizes))
     volumes = [*resources.find_referrers(resource, "server_id", "hcloud_volume")]
     for attachment in resources.find_referrers(resource, "server_id", "hcloud_volume_attachment"):

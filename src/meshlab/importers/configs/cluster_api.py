@@ -16,9 +16,9 @@ from meshlab.base.parsing.coercion import as_number
 from meshlab.base.parsing.limits import format_size_limit
 from meshlab.importers.configs.aws.machines import EBS_TYPES
 from meshlab.importers.configs.document import Document, Keys, parse_documents
-from meshlab.importers.configs.normalize import normalize_cidr, normalize_name, normalize_version
+from meshlab.importers.configs.normalize import normalize_name, normalize_version
 from meshlab.importers.configs.places import resolve_placement
-from meshlab.importers.configs.talos.documents import TalosSettings
+from meshlab.importers.configs.talos.documents import TalosSettings, read_cidr
 from meshlab.importers.configs.talos.nodes import ConfiguredNode, build_partial_spec
 from meshlab.importers.configs.talos.patches import TalosPatchLoader
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
@@ -103,13 +103,10 @@ class _ClusterApiReader:
 
     def build_spec(self) -> PartialSpec:
         cluster_settings = TalosSettings(whole=True)
-        for manifest in self._find_manifests("Cluster"):
+        for manifest in (manifest for manifest in self.manifests if manifest.kind == "Cluster"):
             cluster_settings.name = cluster_settings.name or manifest.text("metadata", "name")
-            for key, field_name in (("pods", "pods"), ("services", "services")):
-                keys = ("spec", "clusterNetwork", key, "cidrBlocks")
-                if ranges := [text for text in map(normalize_cidr, manifest.texts(*keys)) if text]:
-                    cluster_settings.networks[field_name] = ranges[0]
-                    cluster_settings.record_location(manifest, *keys, **{field_name: ranges})
+            for key in ("pods", "services"):
+                read_cidr(cluster_settings, manifest, key, "spec", "clusterNetwork", key, "cidrBlocks")
         nodes = [
             node for manifest in self.manifests for node in self._read_machine_set(cluster_settings, manifest)
         ]
@@ -118,14 +115,11 @@ class _ClusterApiReader:
                 self.file, "no control plane or workers found", "import the complete template", 1
             )
         for manifest in self.manifests:
-            unread_notes = (
-                manifest.describe_unread(_IGNORED_PATHS)
-                if not _IGNORED_KINDS.fullmatch(manifest.kind)
-                else ()
-            )
-            cluster_settings.left_out += [
-                line for line in unread_notes if not line.endswith(_PLACEHOLDER_NOTE_SUFFIX)
-            ]
+            if not _IGNORED_KINDS.fullmatch(manifest.kind):
+                notes = manifest.describe_unread(_IGNORED_PATHS)
+                cluster_settings.left_out += [
+                    note for note in notes if not note.endswith(_PLACEHOLDER_NOTE_SUFFIX)
+                ]
         if self.undefined_variables:
             name = Path(self.file).name
             env_file = Path(self.file).with_suffix(".env").name
@@ -134,9 +128,10 @@ class _ClusterApiReader:
             )
         return build_partial_spec(cluster_settings, nodes, tuple(self.sites.values()))
 
-    def _find_manifests(self, kind: str, name: str = "") -> Iterator[Document]:
+    def _follow_reference(self, source: Document, *keys: str) -> Iterator[Document]:
+        kind, name = source.text(*keys, "kind"), source.text(*keys, "name")
         for manifest in self.manifests:
-            if manifest.kind == kind and (not name or manifest.text("metadata", "name") == name):
+            if kind and manifest.kind == kind and (not name or manifest.text("metadata", "name") == name):
                 yield manifest
 
     def _read_infrastructure(self) -> tuple[str, tuple[str, ...], str]:
@@ -144,11 +139,8 @@ class _ClusterApiReader:
         for manifest in self.manifests:
             match = re.match(r"(\w+?)(?:Managed)?(?:Cluster|MachineTemplate)$", manifest.kind)
             if match and "infrastructure" in manifest.text("apiVersion"):
-                region = (
-                    manifest.text("spec", "region")
-                    or manifest.text("spec", "location")
-                    or manifest.text("spec", "facility")
-                )
+                regions = (manifest.text("spec", key) for key in ("region", "location", "facility"))
+                region = next(filter(None, regions), "")
                 subnets = ("spec", "network", "subnets")
                 zones = (
                     manifest.text(*subnets, i, "availabilityZone") for i in range(manifest.count(*subnets))
@@ -177,13 +169,11 @@ class _ClusterApiReader:
             template = (*spec, "infrastructureRef")
         else:
             return
-        config = cluster_settings.copy()
-        config.left_out = []
-        config.role = role
+        config = cluster_settings.copy_for_role(role)
         version = manifest.text(*spec, "version")
         if kubernetes := normalize_version(version.replace("vv", "v")):
             config.versions["kubernetes"] = kubernetes
-            config.record_location(manifest, *spec, "version", kubernetes=version)
+            config.places["kubernetes"] = manifest.locate(*spec, "version")
         for document, keys in self._find_bootstrap_configs(manifest, spec):
             config = self._apply_bootstrap_config(config, document, keys)
         fields = self._read_hardware(manifest, template)
@@ -195,12 +185,8 @@ class _ClusterApiReader:
         if manifest.has("spec", "replicas") and not replicas.isdecimal():
             gaps = ("machines: the template does not set a replica count; assuming one",)
         if count > _MAX_REPLICAS:
-            raise InputError.single(
-                self.file,
-                f"more than {_MAX_REPLICAS} machines in one set cannot be imported",
-                "",
-                manifest.line("spec", "replicas"),
-            )
+            message = f"more than {_MAX_REPLICAS} machines in one set cannot be imported"
+            raise InputError.single(self.file, message, line=manifest.line("spec", "replicas"))
         for i in range(count):
             placement = self._assign_location(manifest.text(*spec, "failureDomain"), i, where)
             reason = "Cluster API generates machine names at creation"
@@ -214,18 +200,13 @@ class _ClusterApiReader:
         """Yield the locations of a set's Talos config: inline, or in a referenced template."""
         if manifest.kind == "TalosControlPlane":
             yield manifest, ("spec", "controlPlaneConfig", "controlplane")
-        reference = (*spec, "bootstrap", "configRef")
-        for referenced in self._find_manifests(
-            # "-" matches nothing, whereas an empty kind would match the documents that have none.
-            manifest.text(*reference, "kind") or "-",
-            manifest.text(*reference, "name"),
-        ):
+        for referenced in self._follow_reference(manifest, *spec, "bootstrap", "configRef"):
             yield referenced, ("spec", "template", "spec")
 
     def _apply_bootstrap_config(self, config: TalosSettings, document: Document, keys: Keys) -> TalosSettings:
         if version := normalize_version(document.text(*keys, "talosVersion")):
             config.versions.setdefault("talos", version)
-            config.record_location(document, *keys, "talosVersion", talos=version)
+            config.places["talos"] = document.locate(*keys, "talosVersion")
         for key in ("configPatches", "strategicPatches"):
             for i in range(document.count(*keys, key)):
                 patch_path = (*keys, key, i)
@@ -237,9 +218,7 @@ class _ClusterApiReader:
     def _read_hardware(self, manifest: Document, template: tuple[str, ...]) -> dict[str, Any]:
         """Return the machine fields from the infrastructure template."""
         fields: dict[str, Any] = {}
-        for referenced in self._find_manifests(
-            manifest.text(*template, "kind") or "-", manifest.text(*template, "name")
-        ):
+        for referenced in self._follow_reference(manifest, *template):
             spec = ("spec", "template", "spec")
             kind = next(filter(None, (referenced.text(*spec, key) for key in _INSTANCE_TYPE_KEYS)), "")
             if kind and self.provider in _CLOUDS.values():

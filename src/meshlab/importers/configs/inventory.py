@@ -159,6 +159,9 @@ class _InventoryReader:
         cell = " ".join(row[self.columns.get(field, field if field not in _HEADERS_BY_FIELD else "")].split())
         return "" if cell.lower() in _EMPTY_CELL_VALUES else cell
 
+    def _reject(self, row: TableRow, message: str, hint: str) -> None:
+        self.problems.append(self.table.problem(row, message, hint))
+
     def _parse_cell(self, row: TableRow, field: str, parse: Callable[[str, str], Any]) -> Any:
         column = self.columns.get(field, field)
         cell = self._cell(row, field)
@@ -167,9 +170,7 @@ class _InventoryReader:
         except _NotImported as reason:
             self.notes.append(f"{self.file}:{row.line}: {column}: {reason}")
         except ValueError as error:
-            self.problems.append(
-                self.table.problem(row, f"{column}: {error}", "correct the cell, or empty it if unknown")
-            )
+            self._reject(row, f"{column}: {error}", "correct the cell, or empty it if unknown")
         return None
 
     def _read_machines(self, row: TableRow) -> Iterator[PartialComponent]:
@@ -186,16 +187,12 @@ class _InventoryReader:
             return
         if role_text and not role:
             if matches := suggest_names(role_text.lower(), ("control-plane", "master", "worker")):
-                self.problems.append(
-                    self.table.problem(
-                        row, f"unknown role {role_text[:40]!r}", f"did you mean {matches[0]!r}?"
-                    )
-                )
+                self._reject(row, f"unknown role {role_text[:40]!r}", f"did you mean {matches[0]!r}?")
             self.notes.append(f"{where}: {name} has the role {role_text[:40]!r}, not control-plane or worker")
             return
         if not re.fullmatch(r"[A-Za-z0-9][\w .-]{0,62}", label, re.ASCII):
             hint = "use up to 63 ASCII letters, digits, dots and hyphens"
-            self.problems.append(self.table.problem(row, f"{label[:70]!r} is not a machine name", hint))
+            self._reject(row, f"{label[:70]!r} is not a machine name", hint)
         fields, gaps = ({"role": role}, ()) if role else role_by_names(name)
         fields |= self._parse_machine_fields(row)
         catalogue_entry = instance_type(fields.get("instance_type", ""))
@@ -218,11 +215,7 @@ class _InventoryReader:
         for _ in range(1 if count is None else count):
             machine_name = name if is_single_machine else next(unused_names)
             if (first_line := self.lines.setdefault(machine_name, row.line)) != row.line:
-                self.problems.append(
-                    self.table.problem(
-                        row, f"{machine_name} is already listed on line {first_line}", "remove one row"
-                    )
-                )
+                self._reject(row, f"{machine_name} is already listed on line {first_line}", "remove one row")
             yield PartialComponent(
                 Machine, machine_name, fields | location, where, gaps, has_explicit_name=is_single_machine
             )
@@ -288,9 +281,8 @@ class _InventoryReader:
         # A bare number below 512 cannot be MiB: no node runs on that little.
         implied_unit = "GiB" if re.fullmatch(r"\d{1,3}(?:\.0)?", cell) and float(cell) < 512 else ""
         modules, value, unit = self._parse_size(cell, header_unit or implied_unit)
-        binary_unit_bytes = parse_size_unit(
-            f"{unit[:1]}iB"
-        )  # RAM is sold in powers of two, even when labelled GB
+        # RAM is sold in powers of two, even when labelled GB.
+        binary_unit_bytes = parse_size_unit(f"{unit[:1]}iB")
         return modules * value * (binary_unit_bytes or parse_size_unit(unit) or GIB)
 
     def _parse_disks(self, cell: str, header_unit: str) -> list[tuple[float, str]]:

@@ -2,26 +2,36 @@
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from meshlab.base.errors import InputError
-from meshlab.importers.configs.kubernetes.autoscalers import import_node_pools
 from meshlab.importers.configs.kubernetes.completeness import coverage_gaps, is_running_cluster
 from meshlab.importers.configs.kubernetes.controllers import CONTROLLERS, OPERATORS, pod_sets
 from meshlab.importers.configs.kubernetes.nodes import import_nodes
-from meshlab.importers.configs.kubernetes.objects import Index, format_location, has_name
+from meshlab.importers.configs.kubernetes.objects import (
+    Index,
+    UnresolvedVariableError,
+    format_location,
+    has_name,
+    parse_quantity,
+    report_malformed,
+)
 from meshlab.importers.configs.kubernetes.software import detect_cidrs, detect_cni
 from meshlab.importers.configs.kubernetes.webhooks import has_webhook_configurations
 from meshlab.importers.configs.kubernetes.workloads import import_workloads
 from meshlab.importers.configs.normalize import normalize_name
-from meshlab.importers.partial_spec import PartialSpec
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.importers.snapshot import Outcome, Record, Snapshot
 from meshlab.importers.snapshot.files import snapshot_from_exports
+from meshlab.importers.snapshot.files.documents import HELM_HINT
 from meshlab.importers.snapshot.files.export import Export
-from meshlab.importers.snapshot.files.kubectl import HELM_HINT, has_objects, parse_export
+from meshlab.importers.snapshot.files.kubectl import has_objects, parse_export
 from meshlab.importers.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS, WORKLOAD_KINDS
 from meshlab.model.assumptions.scope import ADMISSION, ASSUMED, WORKLOADS
+from meshlab.model.components import MachineGroup
 
 _ARGO_HINT = "render it with `argocd app manifests NAME` and import the output"
 _RENDER_HINTS_BY_KIND = {
@@ -91,10 +101,7 @@ def import_snapshot(snapshot: Snapshot, *, running: bool = False) -> PartialSpec
             f"{WORKLOADS}: {describe_unrendered(releases)} (`meshlab init --from-cluster` reads their pods)"
         )
     elif declared := [
-        release
-        for kind in _RENDER_HINTS_BY_KIND
-        for release in snapshot.get_records(kind)
-        if not release.live
+        one for kind in _RENDER_HINTS_BY_KIND for one in snapshot.get_records(kind) if not one.live
     ]:
         gaps.append(f"{ASSUMED}: {describe_unrendered(declared)}, so only their running pods are counted")
     return replace(
@@ -164,3 +171,21 @@ def _skipped_objects(snapshot: Snapshot) -> Iterator[str]:
 
 def _is_supported(record: Record) -> bool:
     return record.kind in _IMPORTED_KINDS or (record.api_group, record.kind) in OPERATORS
+
+
+def import_node_pools(index: Index) -> Iterator[PartialComponent]:
+    """Yield a group for each NodePool that has nodes."""
+    for pool in index.get_records("NodePool"):
+        machines = tuple(
+            normalize_name(node.name)
+            for node in index.get_records("Node")
+            if node.labels.get("karpenter.sh/nodepool") == pool.name
+        )
+        if not machines:
+            continue
+        fields: dict[str, Any] = {"machines": machines, "autoscaler": "karpenter"}
+        with report_malformed(pool), suppress(UnresolvedVariableError):
+            fields["max_cores"] = parse_quantity(pool.get("spec", "limits", "cpu"))
+            fields["max_memory"] = parse_quantity(pool.get("spec", "limits", "memory"))
+            fields["max_nodes"] = int(parse_quantity(pool.get("spec", "limits", "nodes")))
+        yield PartialComponent(MachineGroup, normalize_name(pool.name), fields, format_location(pool))

@@ -2,6 +2,7 @@
 
 import ipaddress
 import re
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from urllib.parse import urlsplit
 
@@ -36,6 +37,11 @@ def normalize_cidr(text: str) -> str:
         return ""
 
 
+def normalize_cidrs(texts: Iterable[str]) -> tuple[str, ...]:
+    """Return the valid ranges among the texts."""
+    return tuple(filter(None, map(normalize_cidr, texts)))
+
+
 def parse_interface_subnet(text: str) -> str:
     """Return the subnet of ``10.0.0.11/24``, or an empty string for a single host address."""
     cidr = normalize_cidr(text)
@@ -68,3 +74,8 @@ def normalize_labels(labels: object) -> tuple[tuple[str, str], ...]:
         elif not isinstance(value, dict | list):
             pairs.append((key, "" if value is None else str(value)))
     return tuple(sorted(pair for pair in pairs if _LABEL.fullmatch("=".join(pair))))
+
+
+def without_empty[T](values: Mapping[str, T]) -> dict[str, T]:
+    """Return the entries whose value is known."""
+    return {key: value for key, value in values.items() if value}

@@ -7,7 +7,7 @@ from typing import Any
 from meshlab.base.parsing import parse_json_documents
 from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_number, as_string, as_strings
 from meshlab.importers.configs.document import parse_documents
-from meshlab.importers.configs.normalize import normalize_name
+from meshlab.importers.configs.normalize import normalize_name, without_empty
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Disk, MachineGroup
 from meshlab.model.hardware.instances import GIB
@@ -47,17 +47,11 @@ class OmniClasses:
             fields = _parse_selector_sizes(as_strings(spec.get("matchlabels"))) | _parse_provider_data(
                 _normalize_keys(provider)
             )
-            is_host_unknown = provider and not fields.keys() & {"host", "instance_type"}
-            gaps = (
-                ("host: the provider chooses the hypervisor; machines may share one",)
-                if is_host_unknown
-                else ()
-            )
-            classes.append(
-                PartialComponent(
-                    MachineGroup, normalize_name(as_string(metadata.get("id"))), fields, where, gaps
-                )
-            )
+            name = normalize_name(as_string(metadata.get("id")))
+            part = PartialComponent(MachineGroup, name, fields, where)
+            if provider and not fields.keys() & {"host", "instance_type"}:
+                part = part.with_gaps("host: the provider chooses the hypervisor; machines may share one")
+            classes.append(part)
         return PartialSpec(classes=tuple(classes))
 
 
@@ -89,4 +83,4 @@ def _parse_provider_data(data: dict[str, Any]) -> dict[str, Any]:
         "host": normalize_name(as_string(data.get("node"))),
         "instance_type": as_string(data.get("instancetype") or data.get("servertype") or data.get("flavor")),
     }
-    return {key: value for key, value in fields.items() if value}
+    return without_empty(fields)

@@ -9,14 +9,17 @@ import re
 from collections.abc import Mapping
 from dataclasses import replace
 from itertools import product
-from typing import Any
 
 from meshlab.base.errors import InputError
 from meshlab.base.parsing import YAML_LIMITS, parse_yaml_documents, read_text
 from meshlab.base.units import parse_go_duration
 from meshlab.importers.configs.document import Document, parse_documents
-from meshlab.importers.configs.normalize import normalize_name, normalize_version
-from meshlab.importers.configs.talos.documents import TalosSettings
+from meshlab.importers.configs.normalize import normalize_name, normalize_version, without_empty
+from meshlab.importers.configs.talos.documents import (
+    SELECTED_DISK,
+    TalosSettings,
+    read_install_disk,
+)
 from meshlab.importers.configs.talos.nodes import ConfiguredNode, build_partial_spec
 from meshlab.importers.configs.talos.patches import TalosPatchLoader
 from meshlab.importers.configs.talos.retained_patches import (
@@ -148,7 +151,7 @@ class _OmniTemplateReader:
         for key in ("kubernetes", "talos"):
             if version := normalize_version(document.text(key, "version")):
                 config.versions[key] = version
-                config.record_location(document, key, **{key: version})
+                config.places[key] = document.locate(key)
         encrypted = bool(document.flag("features", "diskEncryption"))
         where = document.locate("features") if document.has("features") else document.locate("name")
         interval = parse_go_duration(document.text("features", "backupConfiguration", "interval"))
@@ -157,7 +160,7 @@ class _OmniTemplateReader:
             "extensions": document.texts("systemExtensions"),
             "workers_at_once": self._workers_at_once(),
         }
-        fields = {"disk_encryption": encrypted} | {key: value for key, value in options.items() if value}
+        fields = {"disk_encryption": encrypted} | without_empty(options)
         self.components.append(PartialComponent(Orchestrator, "omni", fields, where))
         if document.flag("features", "useEmbeddedDiscoveryService"):
             self.components.append(PartialComponent(Discovery, "discovery", {"within": "omni"}, where))
@@ -208,10 +211,9 @@ class _OmniTemplateReader:
         overrides = self.machines.get(uuid.lower())
         if overrides:
             config = self._apply_patches(config.copy(), overrides)
-            if disk := overrides.text("install", "disk"):
-                config.disk = disk, overrides.locate("install", "disk")
-            elif overrides.text("install", "diskSelector"):
-                config.disk = "a disk matched by a selector", overrides.locate("install", "diskSelector")
+            has_disk = read_install_disk(config, overrides, ("install", "disk"))
+            if not has_disk and overrides.text("install", "diskSelector"):
+                config.disk = SELECTED_DISK, overrides.locate("install", "diskSelector")
         reason = f"the template identifies this machine only as {uuid}"
         return ConfiguredNode(
             config, where, fallback_name=fallback_name, unnamed_reason=reason, ids={"uuid": uuid}
@@ -236,12 +238,9 @@ class _OmniTemplateReader:
                         node_config, patch.text("spec", "data"), CLASSES_FILE, patch.line("spec", "data")
                     )
                 if uuid in disks:  # a MachineInstallDiskConfig, from Omni 1.11
-                    node_config.disk = disks[uuid].text("spec", "disk"), disks[uuid].locate("spec", "disk")
-                nodes.append(
-                    ConfiguredNode(
-                        node_config, entry.locate("metadata", "id"), fallback_name=name, ids={"uuid": uuid}
-                    )
-                )
+                    read_install_disk(node_config, disks[uuid], ("spec", "disk"))
+                where = entry.locate("metadata", "id")
+                nodes.append(ConfiguredNode(node_config, where, fallback_name=name, ids={"uuid": uuid}))
         return nodes
 
     def _read_machine_class(
@@ -251,38 +250,20 @@ class _OmniTemplateReader:
         size = document.text("machineClass", "size")
         where = document.locate("machineClass")
         gaps: tuple[str, ...] = ()
-        if labelled_nodes := self._read_labelled_machines(config, group):
-            group_fields = {
-                "technology": "machine-class",
-                "machines": tuple(node.fallback_name for node in labelled_nodes),
-            }
-            self.components.append(
-                PartialComponent(
-                    MachineGroup, normalize_name(group.removeprefix(f"{config.name}-")), group_fields, where
-                )
-            )
-            return labelled_nodes
-        count = int(size) if size.isdecimal() else 1
-        if not size.isdecimal():
-            gaps = (f"machines: the template uses all machines of class {group}; assuming one",)
-        if count > _MAX_CLASS_SIZE:
-            raise InputError.single(
-                self.file,
-                f"more than {_MAX_CLASS_SIZE} machines of one class cannot be imported",
-                "",
-                document.line("machineClass"),
-            )
-        reason = f"the template requests {size or 'machines'} of class {group} without naming them"
-        nodes = [
-            ConfiguredNode(config, where, fallback_name=f"{name}-{i + 1}", unnamed_reason=reason)
-            for i in range(count)
-        ]
-        fields: dict[str, Any] = {
-            "technology": "machine-class",
-            "machines": tuple(node.fallback_name for node in nodes),
-        }
+        if nodes := self._read_labelled_machines(config, group):
+            group_name = normalize_name(group.removeprefix(f"{config.name}-"))
+        else:
+            count = int(size) if size.isdecimal() else 1
+            if not size.isdecimal():
+                gaps = (f"machines: the template uses all machines of class {group}; assuming one",)
+            if count > _MAX_CLASS_SIZE:
+                message = f"more than {_MAX_CLASS_SIZE} machines of one class cannot be imported"
+                raise InputError.single(self.file, message, line=document.line("machineClass"))
+            reason = f"the template requests {size or 'machines'} of class {group} without naming them"
+            names = (f"{name}-{i + 1}" for i in range(count))
+            nodes = [ConfiguredNode(config, where, fallback_name=one, unnamed_reason=reason) for one in names]
+            group_name = normalize_name(group) or f"{name}-class"
         if nodes:
-            self.components.append(
-                PartialComponent(MachineGroup, normalize_name(group) or f"{name}-class", fields, where, gaps)
-            )
+            fields = {"technology": "machine-class", "machines": tuple(node.fallback_name for node in nodes)}
+            self.components.append(PartialComponent(MachineGroup, group_name, fields, where, gaps))
         return nodes

@@ -6,7 +6,6 @@ Providers: the scheme of a node's providerID, which each cloud's controller mana
 
 import re
 from collections.abc import Mapping
-from typing import Any
 
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.defaults.places import DATACENTRE
@@ -46,9 +45,7 @@ def place_by_labels(
     labels: Mapping[str, str], where: str, provider: str = ""
 ) -> tuple[dict[str, str], tuple[PartialComponent, ...]]:
     """Resolve a machine's site and zone from its topology labels; see `resolve_placement`."""
-    region = labels.get(REGION, "")
-    zone = labels.get(ZONE, "")
-    return resolve_placement(region, zone, where, provider)
+    return resolve_placement(labels.get(REGION, ""), labels.get(ZONE, ""), where, provider)
 
 
 def resolve_placement(
@@ -61,20 +58,14 @@ def resolve_placement(
     if not region and _AWS_REGION.match(zone):
         region = zone.rstrip("abcdefgh")
     name = normalize_name(region)
-    fields: dict[str, Any]
+    if not name and provider not in PROVIDERS and not normalize_name(zone):
+        return {}, ()
+    gaps: tuple[str, ...] = ()
     if not name and provider in PROVIDERS:
         name = PROVIDERS[provider]
-        gap = f"region: the files specify only the provider, {name}"
-        cloud = PartialComponent(Site, name, {"place": "cloud", "provider": name}, where, (gap,))
-        if not zone:
-            return {"site": name}, (cloud,)
-        zone = normalize_name(f"{name}-{zone}")
-        return {"site": name, "zone": zone}, (cloud, PartialComponent(Zone, zone, {"site": name}, where))
-    if not name and not normalize_name(zone):
-        return {}, ()
-    name = name or DATACENTRE
-    gaps: tuple[str, ...] = ()
-    if provider == "aws" or (not provider and _AWS_REGION.fullmatch(region)):
+        fields = {"place": "cloud", "provider": name}
+        gaps = (f"region: the files specify only the provider, {name}",)
+    elif provider == "aws" or (not provider and _AWS_REGION.fullmatch(region)):
         fields = {"place": "aws-region", "region": region}
         if not provider:
             gaps = (f"place: the file specifies region {region}; assuming AWS",)
@@ -82,6 +73,7 @@ def resolve_placement(
         fields = {"place": "cloud", "provider": PROVIDERS[provider], "region": region}
         name = f"{fields['provider']}-{name}"
     else:
+        name = name or DATACENTRE
         fields = {"place": "datacentre"}
     site = PartialComponent(Site, name, fields, where, gaps)
     if not zone:

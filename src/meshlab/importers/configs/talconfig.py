@@ -15,17 +15,18 @@ from typing import Any
 from meshlab.base.errors import InputError
 from meshlab.base.parsing import YAML_LIMITS, PlainScalar, parse_yaml_documents, read_text
 from meshlab.base.parsing.coercion import as_list, as_mapping
-from meshlab.importers.configs.document import Document, parse_documents
+from meshlab.importers.configs.document import Document, Keys, parse_documents
 from meshlab.importers.configs.normalize import (
     normalize_address,
-    normalize_cidr,
-    normalize_version,
-    sanitize_url,
 )
 from meshlab.importers.configs.talos.documents import (
     TalosSettings,
     firewall_rules,
+    read_cidr,
+    read_cluster_settings,
     read_cni,
+    read_disk_selector,
+    read_install_disk,
     read_interface,
     read_node_labels,
     read_node_taints,
@@ -119,7 +120,7 @@ class _PatchCollector:
         """Return a node's patches in talhelper's order."""
         document, keys = self.document, ("nodes", index)
         node = as_mapping(self.config["nodes"][index])
-        group_key = "controlPlane" if document.flag(*keys, "controlPlane") else "worker"
+        group_key = _get_group(document, index)
         group = as_mapping(self.config.get(group_key))
         overrides = document.flag(*keys, "overridePatches")
         patches = [
@@ -142,8 +143,7 @@ class _PatchCollector:
 
     def respell_labels(self, index: int, labels: Mapping[str, str]) -> dict[str, str]:
         """Return the text of those `nodeLabels` that were read as numbers, such as ``1.10``."""
-        group_key = "controlPlane" if self.document.flag("nodes", index, "controlPlane") else "worker"
-        owners = (self.config["nodes"][index], self.config.get(group_key))
+        owners = (self.config["nodes"][index], self.config.get(_get_group(self.document, index)))
         written = next(filter(None, (as_mapping(owner).get("nodeLabels") for owner in owners)), None)
         return {
             key: str(text)
@@ -179,20 +179,19 @@ def _read_environment(file: str) -> dict[str, str]:
     return {}
 
 
+def _get_group(document: Document, node_index: int) -> str:
+    return "controlPlane" if document.flag("nodes", node_index, "controlPlane") else "worker"
+
+
+def _resolve_path(document: Document, node: Keys, group: str, key: str) -> Keys:
+    """Return the path of a setting. A node's value replaces the group's without merging."""
+    return (*node, key) if document.has(*node, key) else (group, key)
+
+
 def _read_shared_config(document: Document) -> TalosSettings:
-    config = TalosSettings(name=document.text("clusterName"))
-    for key, field_name in (("talosVersion", "talos"), ("kubernetesVersion", "kubernetes")):
-        if version := normalize_version(document.text(key)):
-            config.versions[field_name] = version
-            config.record_location(document, key, **{field_name: version})
-    if endpoint := sanitize_url(document.text("endpoint")):
-        config.networks["endpoint"] = endpoint
-        config.record_location(document, "endpoint", endpoint=endpoint)
-    for key, field_name in (("clusterPodNets", "pods"), ("clusterSvcNets", "services")):
-        ranges = [text for text in map(normalize_cidr, document.texts(key)) if text]
-        if ranges:
-            config.networks[field_name] = ranges[0]
-            config.record_location(document, key, **{field_name: ranges})
+    config = read_cluster_settings(document, "endpoint")
+    read_cidr(config, document, "pods", "clusterPodNets")
+    read_cidr(config, document, "services", "clusterSvcNets")
     read_cni(config, document, "cniConfig")
     for key in ("allowSchedulingOnMasters", "allowSchedulingOnControlPlanes"):
         if document.flag(key):
@@ -223,21 +222,15 @@ def _read_node(
     cluster_settings: TalosSettings, document: Document, patches: TalosPatchLoader, node_index: int
 ) -> ConfiguredNode:
     keys = ("nodes", node_index)
-    is_control_plane = bool(document.flag(*keys, "controlPlane"))
-    group = "controlPlane" if is_control_plane else "worker"
-    config = cluster_settings.copy()
-    config.left_out = []
-    config.role = "control-plane" if is_control_plane else "worker"
+    group = _get_group(document, node_index)
+    config = cluster_settings.copy_for_role("worker" if group == "worker" else "control-plane")
     config.whole = True
     for address in document.text(*keys, "ipAddress").split(","):
         if ip_address := normalize_address(address.strip()):
             config.addresses[ip_address] = document.locate(*keys, "ipAddress")
     _apply_node_settings(config, document, keys, group)
-    if disk := document.text(*keys, "installDisk"):
-        config.disk = disk, document.locate(*keys, "installDisk")
-    elif document.has(*keys, "installDiskSelector"):
-        document.subdocument(*keys, "installDiskSelector")  # Mark it as read.
-        config.disk = "a disk matched by a selector", document.locate(*keys, "installDiskSelector")
+    if not read_install_disk(config, document, (*keys, "installDisk")):
+        read_disk_selector(config, document, (*keys, "installDiskSelector"))
     if not document.flag(*keys, "overridePatches"):
         config = _apply_patches(config, document, patches, group)
     config = _apply_patches(config, document, patches, *keys)
@@ -255,17 +248,14 @@ def _read_node(
     )
 
 
-def _read_image(
-    document: Document, node: tuple[str | int, ...], group: str, notes: list[str]
-) -> dict[str, Any]:
+def _read_image(document: Document, node: Keys, group: str, notes: list[str]) -> dict[str, Any]:
     """Return the installer image or, without one, the extensions. The rest of a schematic is reported as skipped."""
-    image_path, schematic = (
-        (*node, key) if document.has(*node, key) else (group, key) for key in ("talosImageURL", "schematic")
-    )
+    resolve_path = partial(_resolve_path, document, node, group)
+    image_path, schematic = resolve_path("talosImageURL"), resolve_path("schematic")
     if re.fullmatch(r"[A-Za-z0-9][\w./:-]*", image := document.text(*image_path)):
         document.value(*schematic)  # talhelper ignores it.
         return {"installer_image": image}
-    spec = (*node, "machineSpec") if document.has(*node, "machineSpec") else (group, "machineSpec")
+    spec = resolve_path("machineSpec")
     if document.flag(*spec, "secureboot"):
         notes.append(
             f"{document.locate(*spec)}: machineSpec.secureboot; set `installer-image` to a Secure Boot installer"
@@ -274,13 +264,9 @@ def _read_image(
     return {"extensions": tuple(dict.fromkeys(names))} if names else {}
 
 
-def _apply_node_settings(
-    config: TalosSettings, document: Document, node: tuple[str | int, ...], group: str
-) -> None:
-    """Apply node and group settings. A node's value replaces the group's without merging."""
-
-    def resolve_path(key: str) -> tuple[str | int, ...]:
-        return (*node, key) if document.has(*node, key) else (group, key)
+def _apply_node_settings(config: TalosSettings, document: Document, node: Keys, group: str) -> None:
+    """Apply node and group settings."""
+    resolve_path = partial(_resolve_path, document, node, group)
 
     interfaces = resolve_path("networkInterfaces")
     labels = resolve_path("nodeLabels")

@@ -26,11 +26,8 @@ class TalosConfig:
 
     def recognises(self, file: str, text: str) -> bool:
         """Look for ``version: v1alpha1``, a top-level ``machine`` or ``cluster`` key, or the resource type."""
-        return bool(
-            _CONFIG_VERSION_PATTERN.search(text)
-            or _TOP_LEVEL_SECTION_PATTERN.search(text)
-            or _MACHINE_CONFIG_RESOURCE_PATTERN.search(text)
-        )
+        patterns = (_CONFIG_VERSION_PATTERN, _TOP_LEVEL_SECTION_PATTERN, _MACHINE_CONFIG_RESOURCE_PATTERN)
+        return any(pattern.search(text) for pattern in patterns)
 
     def read(self, text: str, file: str, element_kinds: Mapping[str, str]) -> PartialSpec:
         """Return the machines and cluster settings. Keys and tokens are not read."""
@@ -41,13 +38,9 @@ class TalosConfig:
             if document.has("spec") and document.has("metadata")
         }
         if resources_by_node and _MACHINE_CONFIG_RESOURCE_PATTERN.search(text):
-            return build_partial_spec(
-                TalosSettings(),
-                [
-                    _build_node(_unwrap_resource(document, file), document.locate("spec"))
-                    for document in reversed(resources_by_node.values())
-                ],
-            )
+            resources = reversed(resources_by_node.values())
+            nodes = [_build_node(_unwrap_resource(one, file), one.locate("spec")) for one in resources]
+            return build_partial_spec(TalosSettings(), nodes)
         config = TalosSettings().with_documents(documents)
         if not (config.role or config.hostname or config.addresses):
             return build_partial_spec(config, ())

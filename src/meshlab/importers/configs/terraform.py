@@ -8,18 +8,20 @@ marked sensitive are dropped first.
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
 from meshlab.base.errors import InputError
 from meshlab.base.parsing import parse_json
-from meshlab.base.parsing.coercion import as_mapping, as_mappings
+from meshlab.base.parsing.coercion import as_list, as_mapping, as_mappings, as_strings, dig
 from meshlab.importers.configs.aws.machines import import_aws_resources
 from meshlab.importers.configs.aws.resources import (
     MODULE_INDEX_PREFIX,
     RESOURCE_INDEX_PREFIXES,
     Resource,
     Resources,
+    format_index,
 )
 from meshlab.importers.configs.clouds import import_non_aws_machines
 from meshlab.importers.configs.talos.provider import with_talos
@@ -50,12 +52,13 @@ class Terraform:
             )
         if not resources.all:
             raise InputError.single(file, "no resources found in the plan or state", _HINT, 1)
-        name = Path(file).name
-        return with_talos(
-            merge([import_aws_resources(resources, name), import_non_aws_machines(resources, name)]),
-            resources,
-            name,
-        )
+        return import_resources(resources, Path(file).name)
+
+
+def import_resources(resources: Resources, file: str) -> PartialSpec:
+    """Return the machines of all providers, with their networking and their Talos configurations."""
+    machines = merge([import_aws_resources(resources, file), import_non_aws_machines(resources, file)])
+    return with_talos(machines, resources, file)
 
 
 @dataclass
@@ -72,27 +75,28 @@ class _TerraformJsonReader:
         self._collect_references(as_mapping(configuration.get("root_module")), "")
         for references in self.expressions.values():
             references |= {key: tuple(self._resolve_aliases(names)) for key, names in references.items()}
-        resources: list[Resource] = []
-        if isinstance(data.get("resources"), list):
-            resources += self._read_state_file(data["resources"])
-        resources += _read_json_configuration(as_mapping(data.get("resource")))
-        prior_state = as_mapping(as_mapping(data.get("prior_state")).get("values"))
-        resources += (
-            entry for entry in self._read_module(as_mapping(prior_state.get("root_module"))) if entry.data
-        )
-        for key in ("planned_values", "values"):
-            resources += self._read_module(as_mapping(as_mapping(data.get(key)).get("root_module")))
+        resources = [
+            *self._read_state_file(data.get("resources")),
+            *_read_json_configuration(as_mapping(data.get("resource"))),
+            *(
+                one
+                for one in self._read_module(dig(data, "prior_state", "values", "root_module"))
+                if one.data
+            ),
+            *self._read_module(dig(data, "planned_values", "root_module")),
+            *self._read_module(dig(data, "values", "root_module")),
+        ]
         return Resources(tuple(resources), self._region(data, configuration))
 
-    def _read_module(self, module: Mapping[str, Any]) -> Iterator[Resource]:
-        for entry in as_mappings(module.get("resources")):
+    def _read_module(self, module: Any) -> Iterator[Resource]:
+        for entry in as_mappings(dig(module, "resources")):
             address = str(entry.get("address", ""))
             values = _drop_sensitive_values(as_mapping(entry.get("values")), entry.get("sensitive_values"))
             yield self._resource(str(entry.get("type", "")), address, values, entry.get("mode") == "data")
-        for child in as_mappings(module.get("child_modules")):
+        for child in as_mappings(dig(module, "child_modules")):
             yield from self._read_module(child)
 
-    def _read_state_file(self, entries: list[Any]) -> Iterator[Resource]:
+    def _read_state_file(self, entries: Any) -> Iterator[Resource]:
         for entry in as_mappings(entries):
             is_data_source = entry.get("mode") == "data"
             parts = (
@@ -103,11 +107,9 @@ class _TerraformJsonReader:
             )
             base = ".".join(str(part) for part in parts if part)
             for instance in as_mappings(entry.get("instances")):
-                key = instance.get("index_key")
-                index = "" if key is None else f'["{key}"]' if isinstance(key, str) else f"[{key}]"
+                index = format_index(instance.get("index_key"))
                 values = as_mapping(instance.get("attributes"))
-                sensitive_paths = instance.get("sensitive_attributes")
-                for path in sensitive_paths if isinstance(sensitive_paths, list) else ():
+                for path in as_list(instance.get("sensitive_attributes")):
                     values = _drop_sensitive_attribute(values, path)
                 yield self._resource(str(entry.get("type", "")), base + index, values, is_data_source)
 
@@ -121,18 +123,13 @@ class _TerraformJsonReader:
         for entry in as_mappings(module.get("resources")):
             references = {}
             for name, expression in as_mapping(entry.get("expressions")).items():
-                blocks = expression if isinstance(expression, list) else [expression]
-                references[name] = tuple(
-                    name for block in blocks for name in _qualify_references(block, prefix)
-                )
+                references[name] = tuple(_qualify_references(expression, prefix))
             self.expressions[prefix + str(entry.get("address", ""))] = references
         for name, output in as_mapping(module.get("outputs")).items():
-            self.aliases[prefix + name] = tuple(
-                _qualify_references(as_mapping(output).get("expression"), prefix)
-            )
+            self.aliases[prefix + name] = tuple(_qualify_references(dig(output, "expression"), prefix))
         for name, call in as_mapping(module.get("module_calls")).items():
             child_prefix = f"{prefix}module.{name}."
-            for variable, expression in as_mapping(as_mapping(call).get("expressions")).items():
+            for variable, expression in as_mapping(dig(call, "expressions")).items():
                 # `count.index` in a call is the module's own, not that of a resource in it.
                 self.aliases[f"{child_prefix}var.{variable}"] = tuple(
                     f"{MODULE_INDEX_PREFIX}{child_prefix[:-1]}"
@@ -140,7 +137,7 @@ class _TerraformJsonReader:
                     else entry
                     for entry in _qualify_references(expression, prefix)
                 )
-            self._collect_references(as_mapping(as_mapping(call).get("module")), child_prefix)
+            self._collect_references(as_mapping(dig(call, "module")), child_prefix)
 
     def _resolve_aliases(
         self, names: tuple[str, ...], visited: frozenset[str] = frozenset()
@@ -155,14 +152,10 @@ class _TerraformJsonReader:
 
     def _region(self, data: Mapping[str, Any], configuration: Mapping[str, Any]) -> str:
         """Return the AWS provider's region, from a literal or a variable."""
-        declared_region = as_mapping(as_mapping(data.get("provider")).get("aws")).get("region")
-        provider = as_mapping(as_mapping(configuration.get("provider_config")).get("aws"))
-        region = as_mapping(as_mapping(provider.get("expressions")).get("region"))
-        value = region.get("constant_value", declared_region)
+        region = as_mapping(dig(configuration, "provider_config", "aws", "expressions", "region"))
+        value = region.get("constant_value", dig(data, "provider", "aws", "region"))
         for text in _references(region):
-            value = as_mapping(as_mapping(data.get("variables")).get(text.removeprefix("var."))).get(
-                "value", value
-            )
+            value = as_mapping(dig(data, "variables", text.removeprefix("var."))).get("value", value)
         return value if isinstance(value, str) and re.fullmatch(r"[a-z]{2}(-[a-z]+)+-\d", value) else ""
 
 
@@ -170,11 +163,8 @@ def _read_json_configuration(resources_by_type: Mapping[str, Any]) -> Iterator[R
     """Yield the resources of a ``.tf.json`` file. Each uses its reference expression as a placeholder id."""
     for kind, resources_by_name in resources_by_type.items():
         for name, attributes in as_mapping(resources_by_name).items():
-            yield Resource(
-                kind,
-                f"{kind}.{name}",
-                {**_wrap_blocks(as_mapping(attributes)), "id": f"${{{kind}.{name}.id}}"},
-            )
+            values = {**_wrap_blocks(as_mapping(attributes)), "id": f"${{{kind}.{name}.id}}"}
+            yield Resource(kind, f"{kind}.{name}", values)
 
 
 def _wrap_blocks(attributes: Mapping[str, Any]) -> dict[str, Any]:
@@ -193,33 +183,25 @@ def _qualify_references(expression: Any, prefix: str) -> Iterator[str]:
 
 def _references(expression: Any) -> Iterator[str]:
     """Yield the references in an expression and its nested blocks."""
-    if isinstance(expression, dict):
-        names = expression.get("references")
-        if isinstance(names, list):
-            yield from (name for name in names if isinstance(name, str))
-        else:
-            for value in expression.values():
-                for entry in value if isinstance(value, list) else [value]:
-                    yield from _references(entry)
+    if isinstance(dig(expression, "references"), list):
+        yield from as_strings(expression["references"])
+    else:
+        for child in as_mapping(expression).values() or as_list(expression):
+            yield from _references(child)
 
 
 def _drop_sensitive_values(value: Any, sensitive: Any) -> Any:
     """Remove sensitive values. `sensitive` mirrors the value's structure, with True at each one."""
     if isinstance(value, dict):
-        marks = sensitive if isinstance(sensitive, dict) else {}
+        marks = as_mapping(sensitive)
         return {
             key: _drop_sensitive_values(item, marks.get(key))
             for key, item in value.items()
             if marks.get(key) is not True
         }
     if isinstance(value, list):
-        item_marks = sensitive if isinstance(sensitive, list) else []
-        padded_marks = [*item_marks, *([None] * (len(value) - len(item_marks)))]
-        return [
-            _drop_sensitive_values(item, mark)
-            for item, mark in zip(value, padded_marks, strict=False)
-            if mark is not True
-        ]
+        marked = zip_longest(value, as_list(sensitive)[: len(value)])
+        return [_drop_sensitive_values(item, mark) for item, mark in marked if mark is not True]
     return value
 
 

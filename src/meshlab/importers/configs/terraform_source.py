@@ -12,15 +12,15 @@ from functools import cache
 from pathlib import Path
 
 from meshlab.base.errors import InputError
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.parsing import parse_json, read_text
-from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string
-from meshlab.importers.configs.aws.machines import import_aws_resources
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, dig
 from meshlab.importers.configs.aws.resources import Resources
-from meshlab.importers.configs.clouds import image_version, import_non_aws_machines
+from meshlab.importers.configs.clouds import image_version
 from meshlab.importers.configs.hcl.configuration import HclEvaluation, apply_override, evaluate_configuration
 from meshlab.importers.configs.hcl.syntax import Attribute, Body, parse
-from meshlab.importers.configs.talos.provider import with_talos
-from meshlab.importers.partial_spec import PartialComponent, PartialSpec, merge
+from meshlab.importers.configs.terraform import import_resources
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Machine
 from meshlab.model.spec.load import data_file
 
@@ -74,11 +74,8 @@ class TerraformSource:
         installed_modules = _find_installed_modules(folder) if folder else {}
 
         def load_module(parent_folder: str, source: str, names: str) -> tuple[str, Body] | None:
-            module_path = (
-                Path(parent_folder, source)
-                if folder and source.startswith(".")
-                else installed_modules.get(names)
-            )
+            is_local = folder and source.startswith(".")
+            module_path = Path(parent_folder, source) if is_local else installed_modules.get(names)
             if module_path and module_path.is_dir():
                 return str(module_path), _parse_module(module_path)
             bundled_match = _BUNDLED_MODULE.fullmatch(source)
@@ -90,13 +87,7 @@ class TerraformSource:
         try:
             evaluation = self.evaluate(folder, body)
             resources = Resources(tuple(evaluation.resources), evaluation.region)
-            spec = merge(
-                [
-                    import_aws_resources(resources, Path(file).name),
-                    import_non_aws_machines(resources, Path(file).name),
-                ]
-            )
-            spec = with_talos(spec, resources, Path(file).name)
+            spec = import_resources(resources, Path(file).name)
         except RecursionError:
             message = "the chain of references between Terraform values is too long to resolve"
             raise InputError.single(file, message, _HINT) from None
@@ -107,11 +98,8 @@ class TerraformSource:
         )
         if not spec.find_all(Machine):
             skipped = "; ".join((*spec.left_out, *missing_notes)[:_MAX_LISTED])
-            raise InputError.single(
-                file,
-                f"the configuration creates no supported machines{f' ({skipped})' * bool(skipped)}",
-                _HINT,
-            )
+            message = "the configuration creates no supported machines"
+            raise InputError.single(file, f"{message} ({skipped})" if skipped else message, _HINT)
         evaluation.versions |= image_version(resources)
         gaps = (*spec.gaps, *_describe_assumed_zones(evaluation))
         gaps += tuple(
@@ -165,16 +153,11 @@ def _read_var_file(path: Path) -> Mapping[str, Attribute]:
 def _find_installed_modules(folder: Path) -> dict[str, Path]:
     """Return the folders of the modules that `terraform init` installed, by module key."""
     manifest = folder / ".terraform/modules/modules.json"
-    data = (
-        parse_json(read_text(manifest), str(manifest), "regenerate it with `terraform init`")
-        if manifest.is_file()
-        else {}
-    )
-    modules = (
-        (as_string(entry.get("Key")), as_string(entry.get("Dir")))
-        for entry in as_mappings(as_mapping(data).get("Modules"))
-    )
-    return {key: folder / path for key, path in modules if key}
+    if not manifest.is_file():
+        return {}
+    data = parse_json(read_text(manifest), str(manifest), "regenerate it with `terraform init`")
+    entries = (entry for entry in as_mappings(dig(data, "Modules")) if as_string(entry.get("Key")))
+    return {entry["Key"]: folder / as_string(entry.get("Dir")) for entry in entries}
 
 
 @cache
@@ -213,8 +196,7 @@ def _describe_unresolved(evaluation: HclEvaluation) -> Iterator[str]:
         if reason.startswith("module "):
             yield f"{reason} is not among the files, so its resources were not imported"
         else:
-            suffix = f" and {len(relevant_uses) - _MAX_LISTED} more" * (len(relevant_uses) > _MAX_LISTED)
-            yield f"{reason} cannot be resolved from the files: {', '.join(relevant_uses[:_MAX_LISTED])}{suffix}"
+            yield f"{reason} cannot be resolved from the files: {join_truncated(relevant_uses, _MAX_LISTED)}"
 
 
 def _describe_assumed_zones(evaluation: HclEvaluation) -> Iterable[str]:
@@ -226,15 +208,9 @@ def _describe_assumed_zones(evaluation: HclEvaluation) -> Iterable[str]:
 def _mark_unknown_count(component: PartialComponent, evaluation: HclEvaluation) -> PartialComponent:
     """Add a gap (a note about an assumed value) to a machine whose instance count could not be resolved."""
     address = component.location.partition(": ")[2]
-    reason = next(
-        (
-            reason
-            for entry, reason in evaluation.unknown_counts.items()
-            if f"{address}.".startswith(f"{entry}.")
-        ),
-        "",
-    )
-    if component.kind is not Machine or not reason:
-        return component
-    gap = f"machines: the count depends on {reason}, which cannot be resolved from the files; assuming one"
-    return replace(component, gaps=(*component.gaps, gap))
+    for block, reason in evaluation.unknown_counts.items():
+        if component.kind is Machine and f"{address}.".startswith(f"{block}."):
+            return component.with_gaps(
+                f"machines: the count depends on {reason}, which cannot be resolved from the files; assuming one"
+            )
+    return component

@@ -12,8 +12,8 @@ from pathlib import Path
 from meshlab.base.errors import InputError
 from meshlab.base.parsing import YAML_LIMITS, read_text
 from meshlab.importers.configs.document import Document, parse_documents
-from meshlab.importers.configs.normalize import normalize_address, normalize_version, sanitize_url
-from meshlab.importers.configs.talos.documents import TalosSettings
+from meshlab.importers.configs.normalize import normalize_address
+from meshlab.importers.configs.talos.documents import TalosSettings, read_cluster_settings
 from meshlab.importers.configs.talos.nodes import ConfiguredNode, build_partial_spec
 from meshlab.importers.configs.talos.patches import TalosPatchLoader
 from meshlab.importers.partial_spec import PartialSpec
@@ -56,14 +56,7 @@ class Topf:
         """
         document = parse_documents(text, file)[0]
         patches = TalosPatchLoader(file)
-        cluster_settings = TalosSettings(name=document.text("clusterName"))
-        for key, field_name in (("talosVersion", "talos"), ("kubernetesVersion", "kubernetes")):
-            if version := normalize_version(document.text(key)):
-                cluster_settings.versions[field_name] = version
-                cluster_settings.record_location(document, key, **{field_name: version})
-        if endpoint := sanitize_url(document.text("clusterEndpoint")):
-            cluster_settings.networks["endpoint"] = endpoint
-            cluster_settings.record_location(document, "clusterEndpoint", endpoint=endpoint)
+        cluster_settings = read_cluster_settings(document, "clusterEndpoint")
         folder = Path(file).parent / (document.text("patchesDir") or ".")
         nodes = [
             _read_node(cluster_settings, document, patches, folder, node_index)
@@ -90,14 +83,13 @@ def _read_node(
     folder: Path,
     node_index: int,
 ) -> ConfiguredNode:
-    config = cluster_settings.copy()
-    config.left_out = []
-    host = document.text("nodes", node_index, "host")
-    role = document.text("nodes", node_index, "role")
-    config.platform = document.text("nodes", node_index, "platform") or document.text("platform") or "metal"
-    config.role = "worker" if role == "worker" else "control-plane"
-    if address := normalize_address(document.text("nodes", node_index, "ip")):
-        config.addresses[address] = document.locate("nodes", node_index, "ip")
+    keys = ("nodes", node_index)
+    host = document.text(*keys, "host")
+    role = document.text(*keys, "role")
+    config = cluster_settings.copy_for_role("worker" if role == "worker" else "control-plane")
+    config.platform = document.text(*keys, "platform") or document.text("platform") or "metal"
+    if address := normalize_address(document.text(*keys, "ip")):
+        config.addresses[address] = document.locate(*keys, "ip")
     subfolders = ["all"]
     if role in _ROLES:
         subfolders.append(role)
@@ -117,13 +109,8 @@ def _read_node(
                     reason = "template conditions and loops; expand them with `topf render`"
                     config = patches.record_unreadable(config, name, reason)
             config = patches.apply_text(config, text, name, 0)
-    return ConfiguredNode(
-        config,
-        document.locate("nodes", node_index),
-        host,
-        f"node-{node_index + 1}",
-        "the file does not set `host`",
-    )
+    reason = "the file does not set `host`"
+    return ConfiguredNode(config, document.locate(*keys), host, f"node-{node_index + 1}", reason)
 
 
 def _render_template(text: str, document: Document, node: int) -> tuple[str, bool]:

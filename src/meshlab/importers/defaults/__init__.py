@@ -5,13 +5,14 @@ reason" note on its component.
 """
 
 from collections import Counter
+from collections.abc import Iterator
 from dataclasses import replace
 
 from meshlab.base.errors import InputError
-from meshlab.importers.defaults.cluster import build_networks, describe_cluster_defaults
 from meshlab.importers.defaults.links import build_links
 from meshlab.importers.defaults.machines import build_hosts, build_machines, with_classes, without_host_zones
 from meshlab.importers.defaults.places import assign_sites
+from meshlab.importers.defaults.ranges import first_free_range
 from meshlab.importers.defaults.services import (
     build_mesh,
     build_raft_groups,
@@ -27,6 +28,11 @@ from meshlab.model.topology import Topology
 __all__ = ["complete"]
 
 _KINDS_WITHOUT_DEFAULTS = (model.Application, model.LoadBalancer, model.MachineGroup, model.Firewall)
+_RANGES = {
+    "pods": ("10.244.0.0/16", "172.24.0.0/14", "10.128.0.0/14"),
+    "services": ("10.96.0.0/12", "172.20.0.0/16", "10.200.0.0/16"),
+}
+"""The Talos default, then fallbacks in case it overlaps a specified range."""
 
 
 def _build_versions(partial_spec: PartialSpec) -> model.Versions:
@@ -105,12 +111,8 @@ def _with_schedulable_nodes(partial_spec: PartialSpec) -> PartialSpec:
 
 def _without_needless_mesh(partial_spec: PartialSpec, sites: int) -> PartialSpec:
     """Disable KubeSpan, as Talos does by default, for a single site with no specified overlay."""
-    if (
-        sites > 1
-        or model.Overlay in partial_spec.absent
-        or partial_spec.find_all(model.Overlay)
-        or partial_spec.find_all(model.Discovery)
-    ):
+    is_specified = partial_spec.find_all(model.Overlay) or partial_spec.find_all(model.Discovery)
+    if sites > 1 or is_specified or model.Overlay in partial_spec.absent:
         return partial_spec
     gap = "overlay: not specified; assuming KubeSpan is disabled, the Talos default"
     absent = partial_spec.absent | {model.Overlay, model.Discovery}
@@ -160,12 +162,30 @@ def _with_plain_components(partial_spec: PartialSpec, built: list[model.Componen
 
 def _attach_cluster_gaps(components: list[model.Component], gaps: tuple[str, ...]) -> None:
     """Attach cluster-wide gaps to the API service, or to the first component if there is none."""
-    index = next(
-        (
-            i
-            for i, component in enumerate(components)
-            if isinstance(component, model.Service) and component.role == "api"
-        ),
-        0,
-    )
+    is_api = [isinstance(component, model.Service) and component.role == "api" for component in components]
+    index = is_api.index(True) if any(is_api) else 0
     components[index] = replace(components[index], gaps=(*components[index].gaps, *gaps))
+
+
+def build_networks(partial_spec: PartialSpec) -> model.Networks:
+    """Return the cluster's networks, choosing non-overlapping CIDRs for unspecified ones."""
+    fields = dict(partial_spec.networks)
+    sites = [site.get("network", "") for site in partial_spec.find_all(model.Site)]
+    for key, candidates in _RANGES.items():
+        other_cidrs = [fields.get(other, "") for other in _RANGES if other != key]
+        fields.setdefault(key, first_free_range(candidates, (*sites, *other_cidrs)) or candidates[0])
+    return replace(model.Networks(), **fields)
+
+
+def describe_cluster_defaults(partial_spec: PartialSpec, ranges: model.Networks) -> Iterator[str]:
+    """Yield a gap (a "field: reason" note) for each assumed version and CIDR."""
+    versions = model.Versions()
+    for key in ("talos", "kubernetes"):
+        if key not in partial_spec.versions:
+            yield f"{key}: not specified; assuming version {getattr(versions, key)}"
+    if "cni" not in partial_spec.versions:
+        yield f"cni: not specified; assuming {versions.cni}, the Talos default"
+    rejected = {gap.partition(":")[0] for gap in partial_spec.gaps}
+    for key in _RANGES:
+        if key not in partial_spec.networks and key not in rejected:
+            yield f"{key}: not specified; assuming the CIDR {getattr(ranges, key)}"

@@ -38,10 +38,5 @@ def _link(a: str, b: str, template: Link, specified_link: PartialComponent | Non
             for key in ("bandwidth", "loss", "mtu")
         ),
     ]
-    part = PartialComponent(
-        Link,
-        f"{a}--{b}",
-        specified_link.fields if specified_link else {},
-        specified_link.location if specified_link else "",
-    )
+    part = PartialComponent(Link, f"{a}--{b}", specified_link.fields if specified_link else {})
     return build_component(template, part, defaults, (NO_RATES,), a=a, b=b)

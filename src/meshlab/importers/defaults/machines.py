@@ -5,7 +5,6 @@ machines take their defaults from the reference cluster's EC2 control plane, and
 """
 
 from dataclasses import replace
-from typing import Any
 
 from meshlab.importers.defaults.components import FROM_REFERENCE, NO_RATES, FieldDefault, build_component
 from meshlab.importers.defaults.places import MachineLocation, SiteAssignments
@@ -50,12 +49,7 @@ def without_host_zones(partial_spec: PartialSpec) -> PartialSpec:
     ):
         return partial_spec
     remaining = (partial for partial in partial_spec.components if partial.kind is not Zone)
-    return replace(
-        partial_spec,
-        components=tuple(
-            replace(p, fields={k: v for k, v in p.fields.items() if k != "zone"}) for p in remaining
-        ),
-    )
+    return replace(partial_spec, components=tuple(partial.without_fields("zone") for partial in remaining))
 
 
 def build_machines(partial_spec: PartialSpec, places: SiteAssignments, reference: Topology) -> list[Machine]:
@@ -76,11 +70,8 @@ def build_machines(partial_spec: PartialSpec, places: SiteAssignments, reference
         if partial.name in needs_disks and not partial.get("disks") and kinds[placement.site] == "datacentre":
             # A plan for a drawn blockchain node must put its volume somewhere. The gap keeps verdicts unknown.
             gap = f"disks: the design gives no sizes; {FROM_REFERENCE}"
-            partial = replace(
-                partial,
-                fields={**partial.fields, "disks": reference.workers[-1].disks},
-                gaps=(*partial.gaps, gap),
-            )
+            partial = replace(partial, fields={**partial.fields, "disks": reference.workers[-1].disks})
+            partial = partial.with_gaps(gap)
         machine = drop_implied_labels(
             _build_machine(partial, placement, kinds[placement.site], reference, partial_spec.is_sketch)
         )
@@ -144,24 +135,16 @@ def _build_machine(
         chosen_type = (
             find_smallest_aws_instance(cores, memory) if cores or memory else reference_machine.instance_type
         )
-        defaults.append(
-            FieldDefault(
-                "instance_type", chosen_type, f"not specified; a plan would launch {chosen_type or 'none'}"
-            )
-        )
+        gap = f"not specified; a plan would launch {chosen_type or 'none'}"
+        defaults.append(FieldDefault("instance_type", chosen_type, gap))
     elif is_cloud:
         defaults.append(FieldDefault("instance_type", None, UNKNOWN))
-    if any(default.field == "disks" and default.value for default in defaults):
-        partial = replace(
-            partial,
-            gaps=tuple(gap for gap in partial.gaps if partial.get("disks") or not gap.startswith("disks:")),
-        )
-    location_fields: dict[str, Any] = {
-        "site": placement.site,
-        "zone": placement.zone,
-        "address": placement.address,
-    }
-    return build_component(template, partial, defaults, (*placement.gaps, NO_RATES), **location_fields)
+    if not partial.get("disks") and any(default.field == "disks" and default.value for default in defaults):
+        partial = replace(partial, gaps=tuple(gap for gap in partial.gaps if not gap.startswith("disks:")))
+    site, zone, address, gaps = placement
+    return build_component(
+        template, partial, defaults, (*gaps, NO_RATES), site=site, zone=zone, address=address
+    )
 
 
 def _get_size_defaults(partial: PartialComponent) -> list[FieldDefault]:

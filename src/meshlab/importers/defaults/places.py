@@ -4,10 +4,10 @@ Each value that has to be assumed is recorded as a gap, a "field: reason" note o
 """
 
 import ipaddress
-from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import count
+from typing import NamedTuple
 
 from meshlab.importers.defaults import ranges
 from meshlab.importers.defaults.components import NO_RATES, FieldDefault, build_component
@@ -20,8 +20,7 @@ _ZONE_LETTERS = "abc"
 _ASSUMED_RANGE_GAP = "the design gives no address ranges; {} is assumed"
 
 
-@dataclass(frozen=True)
-class MachineLocation:
+class MachineLocation(NamedTuple):
     """A machine's site, zone and address, with a gap for each assumed value."""
 
     site: str
@@ -63,7 +62,7 @@ class _SiteAssigner:
         self.gaps: dict[str, list[str]] = {partial.name: [] for partial in self.machines}
         self.fallback_sites: set[str] = set()
         self.sites = self._sites()
-        self.site_of_zone = {zone.name: str(zone.get("site")) for zone in partial_spec.find_all(Zone)}
+        self.zones = {zone.name: zone for zone in partial_spec.find_all(Zone)}
         self.site_of = {partial.name: self._site_of(partial) for partial in self.machines}
         self.zone_of = {partial.name: partial.get("zone", "") for partial in self.machines}
         self.taken_ranges = [
@@ -74,11 +73,11 @@ class _SiteAssigner:
         self.addresses = self._addresses()
 
     def run(self) -> SiteAssignments:
-        counts: Counter[bool] = Counter()
-        for site in self._sorted_sites():
-            is_cloud = site.get("place", "datacentre") != "datacentre"
-            self._add_site(site, counts[is_cloud])
-            counts[is_cloud] += 1
+        # Cloud sites come first, as in the reference cluster.
+        clouds = [site for site in self.sites.values() if site.get("place", "datacentre") != "datacentre"]
+        datacentres = [site for site in self.sites.values() if site not in clouds]
+        for index, site in (*enumerate(clouds), *enumerate(datacentres)):
+            self._add_site(site, index)
         return self.layout
 
     def _sites(self) -> dict[str, PartialComponent]:
@@ -87,20 +86,15 @@ class _SiteAssigner:
             name = partial.get("site", "")
             if name and name not in sites:
                 sites[name] = PartialComponent(Site, name, location=partial.location)
-        return sites or {DATACENTRE: _default_site(DATACENTRE)}
-
-    def _sorted_sites(self) -> list[PartialComponent]:
-        """Return cloud sites first, as in the reference cluster."""
-        return sorted(
-            self.sites.values(), key=lambda partial: partial.get("place", "datacentre") == "datacentre"
-        )
+        gap = "site: not specified; assuming all machines share a site"
+        return sites or {DATACENTRE: PartialComponent(Site, DATACENTRE, gaps=(gap,))}
 
     def _site_of(self, partial: PartialComponent) -> str:
         """Choose a machine's site by its site field, zone or address, falling back to the first site."""
         if partial.get("site"):
             return str(partial.get("site"))
-        if partial.get("zone") in self.site_of_zone:
-            return self.site_of_zone[str(partial.get("zone"))]
+        if zone := self.zones.get(partial.get("zone")):
+            return str(zone.get("site"))
         address = partial.get("address")
         for site in self.sites.values():
             if address and site.get("network") and _contains(site.get("network"), address):
@@ -157,54 +151,37 @@ class _SiteAssigner:
         firewalled = {
             name for partial in self.partial_spec.find_all(Firewall) for name in partial.get("machines", ())
         }
-        gaps = (
-            (rates_gap,)
-            if machine_names and firewalled.issuperset(machine_names)
-            else (rates_gap, firewall_gap)
-        )
+        has_firewall = machine_names and firewalled.issuperset(machine_names)
+        gaps = (rates_gap,) if has_firewall else (rates_gap, firewall_gap)
         self.layout.components.append(
             build_component(reference, site, defaults, gaps, region=region, network=network)
         )
         subnets = self._choose_subnets(zones, network)
-        for zone in zones:
-            partial = next(
-                (z for z in self.partial_spec.find_all(Zone) if z.name == zone), PartialComponent(Zone, zone)
-            )
-            subnet, gap = subnets[zone]
-            zone_fields = {"site": site.name, "zone_id": partial.get("zone_id", "")}
+        for zone, subnet in subnets.items():
+            partial = self.zones.get(zone) or PartialComponent(Zone, zone)
+            gap = _ASSUMED_RANGE_GAP.format(subnet) if subnet else "not specified for this zone"
+            defaults = [FieldDefault("subnet", subnet, gap)]
+            known = {"site": site.name, "zone_id": partial.get("zone_id", "")}
             self.layout.components.append(
-                build_component(
-                    self.reference.zones[0],
-                    partial,
-                    [FieldDefault("subnet", subnet, gap)],
-                    (NO_RATES,),
-                    **zone_fields,
-                )
+                build_component(self.reference.zones[0], partial, defaults, (NO_RATES,), **known)
             )
-        self._assign_addresses(
-            site, machine_names, network, {zone: subnet for zone, (subnet, _) in subnets.items()}
-        )
+        self._assign_addresses(site, machine_names, network, subnets)
 
     def _assign_zones(self, site: PartialComponent, machine_names: list[str]) -> list[str]:
         """Return a site's zones. Every machine gets one if the site is in AWS or has any zone."""
-        known_zones = [
-            partial.name for partial in self.partial_spec.find_all(Zone) if partial.get("site") == site.name
-        ]
+        known_zones = [name for name, zone in self.zones.items() if zone.get("site") == site.name]
         known_zones += [self.zone_of[name] for name in machine_names if self.zone_of[name]]
         region = site.get("region") or site.name
         if not known_zones and site.get("place") != "aws-region":
             for name in machine_names if site.get("provider") == "aws" else ():
                 self.gaps[name].append("zone: not specified; the region is unknown too")
             return []
-        candidate_zones = sorted(set(known_zones)) if site.get("place") != "aws-region" else []
+        candidates = sorted(set(known_zones))
+        if site.get("place") == "aws-region":
+            candidates = [f"{region}{letter}" for letter in _ZONE_LETTERS]
         for i, name in enumerate(machine_names):
             if not self.zone_of[name]:
-                zone = (
-                    candidate_zones[i % len(candidate_zones)]
-                    if candidate_zones
-                    else f"{region}{_ZONE_LETTERS[i % len(_ZONE_LETTERS)]}"
-                )
-                self.zone_of[name] = zone
+                zone = self.zone_of[name] = candidates[i % len(candidates)]
                 self.gaps[name].append(f"zone: not specified; assuming {zone}")
         return sorted({*known_zones, *(self.zone_of[name] for name in machine_names)})
 
@@ -215,12 +192,8 @@ class _SiteAssigner:
         if site.get("network"):
             return str(site.get("network")), ""
         known_addresses = [self.addresses[name] for name in machine_names if name in self.addresses]
-        subnets = [
-            zone.get("subnet")
-            for zone in self.partial_spec.find_all(Zone)
-            if zone.get("site") == site.name and zone.get("subnet")
-        ]
-        subnet_bounds = [str(ipaddress.ip_network(text)[i]) for text in subnets for i in (0, -1)]
+        subnets = [zone.get("subnet") for zone in self.zones.values() if zone.get("site") == site.name]
+        subnet_bounds = [str(ipaddress.ip_network(text)[i]) for text in subnets if text for i in (0, -1)]
         interface_ranges = (
             cidr
             for cidr in self.partial_spec.ranges
@@ -245,17 +218,15 @@ class _SiteAssigner:
         self.taken_ranges.append(text)
         return text, reason
 
-    def _choose_subnets(self, zones: list[str], network: str) -> dict[str, tuple[str, str]]:
-        """Return each zone's subnet and gap: as specified, covering its addresses, or the next free subnet."""
-        specified = {
-            z.name: str(z.get("subnet")) for z in self.partial_spec.find_all(Zone) if z.get("subnet")
-        }
+    def _choose_subnets(self, zones: list[str], network: str) -> dict[str, str]:
+        """Return each zone's subnet: as specified, covering its addresses, or the next free subnet."""
+        specified = {name: str(zone.get("subnet")) for name, zone in self.zones.items() if zone.get("subnet")}
         used_subnets = [specified[zone] for zone in zones if zone in specified]
-        subnets: dict[str, tuple[str, str]] = {}
+        subnets = {}
         candidate_subnets = _split_network(network) if network else iter(())
         for zone in zones:
             if zone in specified:
-                subnets[zone] = specified[zone], ""
+                subnets[zone] = specified[zone]
                 continue
             zone_addresses = [a for name, a in self.addresses.items() if self.zone_of[name] == zone]
             covering = ranges.find_covering_network(zone_addresses) if zone_addresses else None
@@ -269,8 +240,7 @@ class _SiteAssigner:
             ):
                 subnet = ""
             used_subnets.append(subnet)
-            reason = _ASSUMED_RANGE_GAP.format(subnet) if subnet else "not specified for this zone"
-            subnets[zone] = subnet, reason
+            subnets[zone] = subnet
         return subnets
 
     def _assign_addresses(
@@ -298,10 +268,6 @@ class _SiteAssigner:
             elif not address:
                 self.gaps[name].append("address: not specified")
             self.layout.machines[name] = MachineLocation(site.name, zone, address, tuple(self.gaps[name]))
-
-
-def _default_site(name: str) -> PartialComponent:
-    return PartialComponent(Site, name, gaps=("site: not specified; assuming all machines share a site",))
 
 
 def _contains(network: str, address_or_cidr: str) -> bool:

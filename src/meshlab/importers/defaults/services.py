@@ -67,7 +67,7 @@ def build_raft_groups(
     """Return the etcd group, and Vault's if present. The voters default to the control-plane nodes."""
     components: list[model.Component] = []
     timeouts_gap = "the design gives no Raft timeouts; {} are assumed"
-    etcd = _find_or_empty(partial_spec, model.RaftGroup, "etcd")
+    etcd = _find_raft_group(partial_spec, "etcd")
     voters = etcd.get("voters") or control_planes
     if voters:
         gap = FieldDefault("heartbeat", None, timeouts_gap.format("etcd's defaults, 100 ms and 1 s,"))
@@ -75,20 +75,15 @@ def build_raft_groups(
     vault = _vault_machines(partial_spec, control_planes)
     if vault:
         gap = FieldDefault("heartbeat", None, timeouts_gap.format("Vault's defaults"))
-        partial = _find_or_empty(partial_spec, model.RaftGroup, "vault")
-        components.append(
-            build_component(
-                reference.raft_group("vault"), partial, [gap], voters=partial.get("voters") or vault
-            )
-        )
+        partial = _find_raft_group(partial_spec, "vault")
+        voters = partial.get("voters") or vault
+        components.append(build_component(reference.raft_group("vault"), partial, [gap], voters=voters))
     return components
 
 
-def _find_or_empty(partial_spec: PartialSpec, kind: type[model.Component], name: str) -> PartialComponent:
-    return next(
-        (partial for partial in partial_spec.find_all(kind) if partial.name == name),
-        PartialComponent(kind, name),
-    )
+def _find_raft_group(partial_spec: PartialSpec, name: str) -> PartialComponent:
+    groups = (partial for partial in partial_spec.find_all(model.RaftGroup) if partial.name == name)
+    return next(groups, PartialComponent(model.RaftGroup, name))
 
 
 def _find_vault(partial_spec: PartialSpec) -> PartialComponent | None:
@@ -144,32 +139,16 @@ def build_workloads(
             FieldDefault(name, 0.0, "") for name in ("audit_storage", "snapshot_storage", "snapshot_every")
         ]
         template = _template(reference.workload("vault-server"), vault)
+        gaps = () if "controller" in vault.ids else (probes,)
         components.append(
-            build_component(
-                template,
-                vault,
-                defaults,
-                () if "controller" in vault.ids else (probes,),
-                machines=machines,
-                replicas=len(machines),
-            )
+            build_component(template, vault, defaults, gaps, machines=machines, replicas=len(machines))
         )
     requests = [FieldDefault(key, None, f"not specified; {FROM_REFERENCE}") for key in ("cores", "memory")]
     for blockchain in CHAINS:
-        for partial in (
-            p
-            for p in partial_spec.find_all(model.Workload)
-            if p.get("role") == blockchain and p.get("machines")
-        ):
-            replicas = len(partial.get("machines"))
-            components.append(
-                build_component(
-                    _template(reference.workload(blockchain), partial),
-                    partial,
-                    [*sizes, *requests],
-                    replicas=replicas,
-                )
-            )
+        for partial in partial_spec.find_all(model.Workload):
+            if partial.get("role") == blockchain and (replicas := len(partial.get("machines", ()))):
+                template = _template(reference.workload(blockchain), partial)
+                components.append(build_component(template, partial, [*sizes, *requests], replicas=replicas))
     return components
 
 

@@ -27,13 +27,13 @@ def flag_possible_duplicates(drawings: Sequence[PartialSpec]) -> Iterator[Partia
             machine for machine in earlier_machines.values() if machine.name not in matched_earlier_names
         ]
         new_machines = [machine for machine in machines if machine.name not in matched_names]
-        namesakes = _namesakes(drawing)
+        neighbours = _find_similar_neighbours(drawing)
         flagged: dict[str, PartialComponent] = {}
         for machine in new_machines:
             if not parse_unnumbered_name(machine.name):
                 continue
             compatible = (candidate for candidate in unmatched_earlier if are_compatible(candidate, machine))
-            if other := namesakes.get(machine.name) or next(compatible, None):
+            if other := neighbours.get(machine.name) or next(compatible, None):
                 flagged[machine.name] = _flag_duplicate(machine, other)
         parts = (
             flagged.get(machine.name, machine) if machine.kind is Machine else machine
@@ -43,7 +43,7 @@ def flag_possible_duplicates(drawings: Sequence[PartialSpec]) -> Iterator[Partia
         earlier_machines |= {machine.name: machine for machine in new_machines}
 
 
-def _namesakes(drawing: PartialSpec) -> dict[str, PartialComponent]:
+def _find_similar_neighbours(drawing: PartialSpec) -> dict[str, PartialComponent]:
     """Map each machine name to a connected machine whose name is its suffix."""
     machines = {machine.name: machine for machine in drawing.find_all(Machine)}
     return {
@@ -56,4 +56,4 @@ def _namesakes(drawing: PartialSpec) -> dict[str, PartialComponent]:
 
 def _flag_duplicate(machine: PartialComponent, other: PartialComponent) -> PartialComponent:
     gap = f"machines: possible duplicate of {other.location}; assuming a separate machine (exclude it with `--as`)"
-    return replace(machine, gaps=(*machine.gaps, gap))
+    return machine.with_gaps(gap)

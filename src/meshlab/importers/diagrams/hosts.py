@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from meshlab.importers.diagrams.kinds import NODE_SOFTWARE, SYSTEM_SOFTWARE, classify_box
-from meshlab.importers.diagrams.label_fields import parse_machine_fields
+from meshlab.importers.diagrams.label_fields import find_addresses, parse_machine_fields
 from meshlab.importers.diagrams.names import (
     SOFTWARE,
     MachineNames,
@@ -19,7 +19,6 @@ from meshlab.importers.diagrams.names import (
     parse_unnumbered_name,
     slug,
 )
-from meshlab.importers.diagrams.roles import find_role_boxes
 from meshlab.importers.diagrams.tree import Box, DiagramTree
 from meshlab.importers.mermaid import Node, Subgraph
 
@@ -48,35 +47,26 @@ def find_hosts(tree: DiagramTree, kind_overrides: Mapping[str, str]) -> dict[str
     roles, machines_by_arrow = find_role_boxes(tree)
     machines: dict[str, MachineNames] = {}
     for node in tree.chart.nodes:
-        machine_names = (
-            _match_override(node, kind_overrides)
-            if node.id in kind_overrides
-            else machines_by_arrow.get(node.id) or _match_name(node)
-        )
-        if machine_names and node.id not in kind_overrides and _is_within_machine(node, tree):
+        if node.id in kind_overrides:
+            machine_names = _match_override(node, kind_overrides[node.id])
+        elif _is_within_machine(node, tree):
             continue
+        else:
+            machine_names = machines_by_arrow.get(node.id) or _match_name(node)
         if machine_names:
             machines[node.id] = machine_names
     for frame in sorted(tree.chart.subgraphs, key=lambda frame: -len(tree.ancestors(frame))):
         contents = [box for box in tree.descendants(frame) if box.id in machines]
-        machine_names = (
-            _match_override(frame, kind_overrides)
-            if frame.id in kind_overrides
-            else _match_frame(frame, tree)
-        )
+        kind = kind_overrides.get(frame.id)
+        machine_names = _match_frame(frame, tree) if kind is None else _match_override(frame, kind)
         if machine_names and not contents:
             machines[frame.id] = machine_names
     frame_parents = {frame.parent for frame in tree.chart.subgraphs if frame.id in machines}
     for frame in tree.chart.subgraphs:
-        host = re.search(r"\(([a-z][\w.-]*\d)\)\s*$", frame.label, re.IGNORECASE)
-        if (
-            host
-            and frame.parent in frame_parents
-            and frame.id not in machines
-            and parse_hostname(host[1])
-            and tree.descendants(frame)
-        ):
-            machines[frame.id] = MachineNames((parse_hostname(host[1]),), "")
+        match = re.search(r"\(([a-z][\w.-]*\d)\)\s*$", frame.label, re.IGNORECASE)
+        hostname = parse_hostname(match[1]) if match else ""
+        if hostname and frame.parent in frame_parents and tree.descendants(frame):
+            machines.setdefault(frame.id, MachineNames((hostname,), ""))
     nested_ids = {
         box.id for frame in tree.chart.subgraphs if frame.id in machines for box in tree.descendants(frame)
     }
@@ -114,31 +104,21 @@ def _find_worker_frames(tree: DiagramTree, classified_ids: set[str]) -> dict[str
     machines = {}
     for frame in tree.chart.subgraphs:
         unnumbered_name = parse_unnumbered_name(frame.label)
-        contents = {box.id for box in tree.descendants(frame)}
-        ancestors = {box.id for box in tree.ancestors(frame)}
-        if (
-            unnumbered_name
-            and unnumbered_name.role == "worker"
-            and contents
-            and not classified_ids & {frame.id, *contents, *ancestors}
-        ):
+        related_ids = tree.find_ids_within(frame) | {box.id for box in tree.ancestors(frame)}
+        is_unused = tree.descendants(frame) and not classified_ids & related_ids
+        if unnumbered_name and unnumbered_name.role == "worker" and is_unused:
             machines[frame.id] = unnumbered_name
     return machines
 
 
-def _match_override(box: Box, kind_overrides: Mapping[str, str]) -> MachineNames | None:
-    kind = kind_overrides[box.id]
+def _match_override(box: Box, kind: str) -> MachineNames | None:
     if kind not in _ROLES:
         return None
     machine_names = (
         parse_machine_names(box.label) or parse_unnumbered_name(box.label) or parse_machine_names(box.id)
     )
-    names = (
-        machine_names.names
-        if machine_names
-        else (parse_hostname(box.label) or parse_hostname(box.id) or box.id.lower(),)
-    )
-    return MachineNames(names, _ROLES[kind])
+    name = parse_hostname(box.label) or parse_hostname(box.id) or box.id.lower()
+    return MachineNames(machine_names.names if machine_names else (name,), _ROLES[kind])
 
 
 def _match_name(box: Box) -> MachineNames | None:
@@ -157,7 +137,7 @@ def _match_name(box: Box) -> MachineNames | None:
 
 
 def _hosts_load_balancer(box: Box, machine_names: MachineNames | None) -> bool:
-    """Return whether a box is a machine that runs a load balancer, judging by the role in its title."""
+    """Return whether a box is a machine that runs a load balancer, according to the role in its title."""
     title = replace(box, id="", label=box.label.split("\n", 1)[0])
     return machine_names is not None and bool(machine_names.role) and classify_box(title) != "load-balancer"
 
@@ -190,10 +170,8 @@ def _match_frame(frame: Subgraph, tree: DiagramTree) -> MachineNames | None:
 def _is_master_or_worker(label: str) -> bool:
     """Return whether a label is a hostname with a role, such as "k3s-master"."""
     unnumbered_name = parse_unnumbered_name(label)
-    return (
-        unnumbered_name is not None
-        and bool(unnumbered_name.role)
-        and re.fullmatch(r"[\w.-]+", label.split("\n", 1)[0]) is not None
+    return bool(
+        unnumbered_name and unnumbered_name.role and re.fullmatch(r"[\w.-]+", label.split("\n", 1)[0])
     )
 
 
@@ -212,3 +190,35 @@ def _match_heuristically(node: Node, has_machine_siblings: bool, in_cluster: boo
 
 def _is_sized(node: Node) -> bool:
     return bool({"cores", "instance_type"} & parse_machine_fields(node.label).keys())
+
+
+def find_role_boxes(tree: DiagramTree) -> tuple[frozenset[str], Mapping[str, MachineNames]]:
+    """Return the ids of the role boxes, and the hosts they point to by id.
+
+    Both roles must be drawn this way. A lone "master node" with arrows to hosts is itself a machine.
+    """
+    nodes = {node.id: node for node in tree.chart.nodes}
+    roles: dict[str, Role] = {}
+    hosts: dict[str, MachineNames] = {}
+    for node in tree.chart.nodes:
+        role_label = parse_unnumbered_name(node.label)
+        if role_label is None or not role_label.role:
+            continue
+        targets = [
+            nodes[edge.target] for edge in tree.chart.edges if edge.source == node.id and edge.target in nodes
+        ]
+        for target in targets:
+            if name := _host(target):
+                roles[node.id] = role_label.role
+                hosts[target.id] = MachineNames((name,), role_label.role)
+    return (frozenset(roles), hosts) if len(set(roles.values())) == 2 else (frozenset(), {})
+
+
+def _host(node: Node) -> str:
+    """Return the hostname of a one-word box that has an address or ends in a digit."""
+    if parse_machine_names(node.label) or parse_unnumbered_name(node.label):
+        return ""
+    word = node.label.split("\n", 1)[0].strip()
+    return parse_hostname(node.label) or (
+        slug(word) if find_addresses(node.label) and " " not in word else ""
+    )

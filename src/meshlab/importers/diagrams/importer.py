@@ -42,22 +42,18 @@ class DiagramImporter:
         `element_kinds` maps the ids or labels of diagram elements to the kinds that the user assigned with ``--as``.
         """
         document = extract_diagrams(text, file)
-        rows = parse_host_tables(document.prose, Path(file).name)
-        kubectl_spec = parse_pasted_nodes(document.prose, Path(file).name)
-        if not any(row.get("role") for row in rows):
-            rows = kubectl_spec.components or (*rows, *parse_host_lists(document.prose, Path(file).name))
-        if not document.diagrams and not any(row.get("role") for row in rows):
-            raise InputError.single(
-                file,
-                "no diagram found",
-                "add a Mermaid flowchart, or a table or list of hosts and roles",
-                1,
-            )
         name = Path(file).name
+        rows = parse_host_tables(document.prose, name)
+        kubectl_spec = parse_pasted_nodes(document.prose, name)
+        if not any(row.get("role") for row in rows):
+            rows = kubectl_spec.components or (*rows, *parse_host_lists(document.prose, name))
+        if not document.diagrams and not any(row.get("role") for row in rows):
+            hint = "add a Mermaid flowchart, or a table or list of hosts and roles"
+            raise InputError.single(file, "no diagram found", hint, 1)
         prose = DesignProse(document.prose, name)
         diagram_specs: list[PartialSpec] = []
         for diagram in document.diagrams:
-            diagram_specs.append(self._import_diagram(diagram, prose, file, element_kinds))
+            diagram_specs.append(self._import_diagram(diagram, prose, name, element_kinds))
             if diagram_specs[-1].components:
                 check_machine_limit((len(spec.find_all(Machine)) for spec in diagram_specs), file)
         diagram_specs = list(flag_possible_duplicates(_keep_single_cluster(diagram_specs)))
@@ -71,21 +67,15 @@ class DiagramImporter:
             )
         has_external_vault = any(VAULT.search(row.name) and not row.get("role") for row in rows)
         prose_spec = replace(prose.build_spec(vault=not has_external_vault), is_sketch=True)
+        instance_types = _instance_types_from_prose(machines, diagram_specs, prose)
         return merge(
-            [
-                *diagram_specs,
-                tables,
-                _instance_types_from_prose(machines, diagram_specs, prose),
-                replace(kubectl_spec, components=()),
-                prose_spec,
-            ]
+            [*diagram_specs, tables, instance_types, replace(kubectl_spec, components=()), prose_spec]
         )
 
     def _import_diagram(
-        self, diagram: Diagram, prose: DesignProse, file: str, element_kinds: Mapping[str, str]
+        self, diagram: Diagram, prose: DesignProse, name: str, element_kinds: Mapping[str, str]
     ) -> PartialSpec:
-        """Import one diagram, listing any unreadable or unsupported content as skipped."""
-        name = Path(file).name
+        """Import one diagram of the file `name`, listing any unreadable or unsupported content as skipped."""
         try:
             reader = plantuml.read if diagram.kind == plantuml.KIND else read
             chart = reader(diagram.text, name, diagram.line)
@@ -110,9 +100,8 @@ def _keep_single_cluster(diagram_specs: list[PartialSpec]) -> list[PartialSpec]:
         ]
 
     def detail_score(diagram_spec: PartialSpec) -> tuple[int, int]:
-        return sum("address" in machine.fields for machine in diagram_spec.find_all(Machine)), len(
-            diagram_spec.find_all(Machine)
-        )
+        machines = diagram_spec.find_all(Machine)
+        return sum("address" in machine.fields for machine in machines), len(machines)
 
     primary_spec = max(
         (spec for spec in diagram_specs if find_control_planes(spec)), key=detail_score, default=PartialSpec()

@@ -10,7 +10,7 @@ from typing import Any
 
 from meshlab.importers.diagrams import kinds
 from meshlab.importers.diagrams.clusters import find_cluster_frames
-from meshlab.importers.diagrams.hosts import find_hosts
+from meshlab.importers.diagrams.hosts import find_hosts, find_role_boxes
 from meshlab.importers.diagrams.label_fields import (
     expand_short_address,
     find_addresses,
@@ -20,13 +20,13 @@ from meshlab.importers.diagrams.label_fields import (
 from meshlab.importers.diagrams.names import (
     MachineNames,
     detect_role,
+    expand_machines,
     parse_machine_names,
     parse_unnumbered_name,
     primary_role,
     slug,
 )
 from meshlab.importers.diagrams.prose import DesignProse
-from meshlab.importers.diagrams.roles import find_role_boxes
 from meshlab.importers.diagrams.sites import SiteResolver
 from meshlab.importers.diagrams.tree import Box, DiagramTree
 from meshlab.importers.mermaid import Edge, Flowchart, Node, Subgraph
@@ -79,11 +79,11 @@ class _DiagramInterpreter:
             if _LEGEND.fullmatch(frame.label):
                 self.kind_overrides.setdefault(frame.id, "nothing")
             if self.kind_overrides.get(frame.id) == "nothing":
-                self.kind_overrides |= {box.id: "nothing" for box in self.tree.descendants(frame)}
+                self.kind_overrides |= dict.fromkeys(self.tree.find_ids_within(frame), "nothing")
         self.hosts = find_hosts(self.tree, self.kind_overrides)
         self.clusters = find_cluster_frames(self.tree, self.hosts)
         for frame in self.clusters[1:]:
-            self.kind_overrides |= {box.id: "nothing" for box in (frame, *self.tree.descendants(frame))}
+            self.kind_overrides |= dict.fromkeys(self.tree.find_ids_within(frame), "nothing")
         if self.clusters:
             self.hosts = find_hosts(self.tree, self.kind_overrides)
         self.roles, _ = find_role_boxes(self.tree)
@@ -151,10 +151,7 @@ class _DiagramInterpreter:
             self.names[box.id] = names
             for name in names:
                 if name in box_by_name:
-                    self._skip(
-                        box,
-                        f"duplicate of machine {name} on line {box_by_name[name].line}; merged",
-                    )
+                    self._skip(box, f"duplicate of machine {name} on line {box_by_name[name].line}; merged")
                 box_by_name.setdefault(name, box)
             self._add_machine(box, self.hosts[box.id], site, zone)
 
@@ -174,7 +171,6 @@ class _DiagramInterpreter:
         if machine_names.count_unknown:
             gaps.append("machines: the design mentions several without a count; assuming one")
         if len(machine_names.names) > 1:
-            fields.pop("address", None)
             gaps += _resolve_group_sizes(box.label, fields, len(machine_names.names))
         role = machine_names.role or self._infer_role(box)
         frame_names = (parse_unnumbered_name(frame.label) for frame in self.tree.ancestors(box))
@@ -184,17 +180,11 @@ class _DiagramInterpreter:
                 f"role: the name suggests {role}, the enclosing group {frame_role}; using the group's"
             )
             role = frame_role
-        if role:
-            fields["role"] = role
         fields = {key: value for key, value in fields.items() if value != ""}
         where = self._locate(box)
-        has_explicit_names = not machine_names.from_count and not machine_names.count_unknown
-        self.components += [
-            PartialComponent(
-                model.Machine, name, fields, where, tuple(gaps), has_explicit_name=has_explicit_names
-            )
-            for name in machine_names.names
-        ]
+        is_named = not machine_names.from_count and not machine_names.count_unknown
+        machines = expand_machines(machine_names.names, role, fields, where, is_named=is_named)
+        self.components += [machine.with_gaps(*gaps) for machine in machines]
         self._add_known_workloads(text, machine_names.names, where)
         for child in (o for o in contents if isinstance(o, Node)):
             self.names[child.id] = machine_names.names
@@ -229,22 +219,18 @@ class _DiagramInterpreter:
         if re.match(r"pods?\b", line, re.IGNORECASE):
             self._skip(box, "a pod with no recognised workload")
         elif name and not any(pattern.search(f"{leading_lines} {box.id}") for pattern in known_software):
-            self.components.append(
-                PartialComponent(model.Application, name, {"machines": machines}, self._locate(box))
-            )
+            fields = {"machines": machines}
+            self.components.append(PartialComponent(model.Application, name, fields, self._locate(box)))
 
     # -- everything else
 
     def _add_frame(self, frame: Subgraph) -> None:
-        contents = self.tree.descendants(frame)
-        machines = tuple(
-            name for box in contents if box.id in self.hosts for name in self.hosts[box.id].names
-        )
+        machines = self._machines_within(frame)
         if frame.id in self.names or any(
             ancestor.id in self.hosts for ancestor in self.tree.ancestors(frame)
         ):
             return
-        if self._has_kind(frame, "overlay"):
+        if self._is_overlay(frame):
             self._add_overlay(frame)
         elif not machines:
             return
@@ -292,10 +278,9 @@ class _DiagramInterpreter:
             (n for n in (role_name, title_name, f"{title_name}-{frame.line}") if n and n not in used_names),
             f"group-{frame.line}",
         )
-        self.names[frame.id] = (name,)
         technology = "autoscaling-group" if _AUTO_SCALING_PATTERN.search(frame.label) else "pool"
         fields = {"technology": technology, "machines": tuple(dict.fromkeys(machines))}
-        self.components.append(PartialComponent(model.MachineGroup, name, fields, self._locate(frame)))
+        self._add(frame, model.MachineGroup, name, fields)
 
     def _add_infrastructure(self, node: Node) -> None:
         if node.id in self.names:
@@ -304,12 +289,16 @@ class _DiagramInterpreter:
             case "omni":
                 self._add_omni(node)
             case "discovery":
-                self.names[node.id] = ("discovery",)
-                self.components.append(PartialComponent(model.Discovery, "discovery", {}, self._locate(node)))
+                self._add(node, model.Discovery, "discovery", {})
             case "overlay":
                 self._add_overlay(node)
             case "load-balancer":
                 self._add_load_balancer(node)
+
+    def _add(self, box: Box, kind: type[model.Component], name: str, fields: Mapping[str, Any]) -> None:
+        """Add the component that a box stands for."""
+        self.names[box.id] = (name,)
+        self.components.append(PartialComponent(kind, name, fields, self._locate(box)))
 
     def _report_skipped_node(self, node: Node) -> None:
         """Report why a node was skipped, unless its whole frame was."""
@@ -333,21 +322,18 @@ class _DiagramInterpreter:
 
     def _is_skipped(self, frame: Subgraph) -> bool:
         """Return whether neither a frame nor any of its contents was imported."""
-        return not any(box.id in self.names for box in (frame, *self.tree.descendants(frame)))
+        return self.names.keys().isdisjoint(self.tree.find_ids_within(frame))
 
-    def _has_kind(self, box: Box, kind: str) -> bool:
+    def _is_overlay(self, box: Box) -> bool:
         if box.id in self.kind_overrides:
-            return self.kind_overrides[box.id] == kind
+            return self.kind_overrides[box.id] == "overlay"
         return bool(kinds.OVERLAY.search(f"{box.label} {box.id}"))
 
     def _add_overlay(self, box: Box) -> None:
-        self.names[box.id] = ("kubespan",)
         prefix = DesignProse(box.label).prefix()
-        fields = {"claimed_prefix": prefix} if prefix else {}
-        self.components.append(PartialComponent(model.Overlay, "kubespan", fields, self._locate(box)))
+        self._add(box, model.Overlay, "kubespan", {"claimed_prefix": prefix} if prefix else {})
 
     def _add_omni(self, node: Node) -> None:
-        self.names[node.id] = ("omni",)
         fields: dict[str, Any] = {
             "hosted": "self" if re.search(r"self[- ]?host", node.label, re.I) else "saas"
         }
@@ -356,7 +342,7 @@ class _DiagramInterpreter:
         omni_holds_keys = self.prose.omni_holds_keys()
         if omni_holds_keys is not None:
             fields["disk_encryption"] = omni_holds_keys
-        self.components.append(PartialComponent(model.Orchestrator, "omni", fields, self._locate(node)))
+        self._add(node, model.Orchestrator, "omni", fields)
 
     def _add_load_balancer(self, node: Node) -> None:
         """Add a load balancer whose targets follow its arrows. A virtual IP prefers control-plane nodes."""
@@ -391,15 +377,17 @@ class _DiagramInterpreter:
         ports = tuple(int(a or b) for a, b in _PORT.findall(node.label))
         if ports or not control_planes & set(targets):
             fields["ports"] = ports or (443,)
-        self.names[node.id] = (name,)
-        self.components.append(PartialComponent(model.LoadBalancer, name, fields, self._locate(node)))
+        self._add(node, model.LoadBalancer, name, fields)
 
     def _machines_at(self, id_: str) -> tuple[str, ...]:
         """Return the machines of a box, or all machines inside a frame."""
         if id_ in self.hosts:
             return self.hosts[id_].names
         frame = next((frame for frame in self.chart.subgraphs if frame.id == id_), None)
-        contents = self.tree.descendants(frame) if frame else []
+        return self._machines_within(frame) if frame else ()
+
+    def _machines_within(self, frame: Subgraph) -> tuple[str, ...]:
+        contents = self.tree.descendants(frame)
         return tuple(name for box in contents if box.id in self.hosts for name in self.hosts[box.id].names)
 
     # -- arrows
@@ -412,10 +400,9 @@ class _DiagramInterpreter:
             fields, gaps = parse_link_fields(edge.label)
             if fields and ends:
                 a, b = ends
+                where = f"{self.file}:{edge.line}"
                 links.append(
-                    PartialComponent(
-                        model.Link, f"{a}--{b}", {"a": a, "b": b, **fields}, f"{self.file}:{edge.line}", gaps
-                    )
+                    PartialComponent(model.Link, f"{a}--{b}", {"a": a, "b": b, **fields}, where, gaps)
                 )
             if not (fields and ends and _EXPORTED_LINK_LABEL.fullmatch(edge.label)):
                 arrows += self._expand_edge(edge)

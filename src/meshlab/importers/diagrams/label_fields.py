@@ -8,6 +8,7 @@ from typing import Any
 
 from meshlab.base.distribution import Distribution
 from meshlab.importers.configs.inventory import HDD_FSYNC
+from meshlab.importers.configs.normalize import normalize_address, without_empty
 from meshlab.model.components import Disk
 
 _ADDRESS = re.compile(r"(?<![\w.:/])(\d{1,3}(?:\.\d{1,3}){3})(?:/(\d{1,2}))?(?![\w.]*\d)")
@@ -86,12 +87,10 @@ def instance_types(text: str) -> set[str]:
 
 def find_addresses(text: str) -> list[str]:
     """Return the distinct host addresses in a text. "10.0.0.11/24" counts as 10.0.0.11."""
-    hosts = []
-    for match in _ADDRESS.finditer(text):
-        address = _validate_address(match)
-        if address and not _is_range(match) and not ipaddress.ip_address(address).is_loopback:
-            hosts.append(address)
-    return list(dict.fromkeys(hosts))
+    hosts = (
+        match[1] for match in _ADDRESS.finditer(text) if normalize_address(match[1]) and not _is_range(match)
+    )
+    return [host for host in dict.fromkeys(hosts) if not ipaddress.ip_address(host).is_loopback]
 
 
 def expand_short_address(text: str, ancestor_labels: Sequence[str]) -> str:
@@ -111,11 +110,7 @@ def expand_short_address(text: str, ancestor_labels: Sequence[str]) -> str:
 
 def find_cidrs(text: str) -> list[str]:
     """Return the ranges in a text, such as "10.61.0.0/16"."""
-    return [
-        f"{match[1]}/{match[2]}"
-        for match in _ADDRESS.finditer(text)
-        if _validate_address(match) and _is_range(match)
-    ]
+    return [match[0] for match in _ADDRESS.finditer(text) if normalize_address(match[1]) and _is_range(match)]
 
 
 def parse_link_fields(text: str) -> tuple[dict[str, Any], tuple[str, ...]]:
@@ -134,7 +129,7 @@ def parse_link_fields(text: str) -> tuple[dict[str, Any], tuple[str, ...]]:
         fields["bandwidth"] = _parse_decimal(rate[1]) * _SI_FACTORS[rate[2].upper()]
     if loss := _LOSS.search(text):
         fields["loss"] = min(_parse_decimal(loss[1] or loss[2]) / 100, 0.99)
-    return {key: value for key, value in fields.items() if value}, tuple(gaps)
+    return without_empty(fields), tuple(gaps)
 
 
 def _disks(text: str) -> Iterator[Disk]:
@@ -163,13 +158,6 @@ def _parse_bytes(text: str, *, binary: bool) -> float:
 
 def _parse_decimal(text: str) -> float:
     return float(text.replace(",", "."))
-
-
-def _validate_address(match: re.Match[str]) -> str:
-    try:
-        return str(ipaddress.ip_address(match[1]))
-    except ValueError:
-        return ""
 
 
 def _is_range(match: re.Match[str]) -> bool:

@@ -77,11 +77,7 @@ def parse_location(text: str) -> LocationHint:
             region = re.search(rf"(?<![\w-])(?:{regions})(?![\w])", text) if regions else None
             return LocationHint("cloud", region[0] if region else "", provider, "", zone)
     if region := _AWS_REGION.search(text):
-        letters = {
-            letter
-            for mentioned_region, letter in aws_places(text)
-            if mentioned_region == region[1] and letter
-        }
+        letters = {letter for mentioned, letter in aws_places(text) if mentioned == region[1] and letter}
         return LocationHint(
             "aws-region", region[1], "", "", letters.pop() if len(letters) == 1 else as_letter(zone)
         )
@@ -104,9 +100,8 @@ def _parse_datacentre_name(text: str) -> str:
     line = text.split("\n", 1)[0]
     if numbered := re.search(r"\bdc-?\d+\b|\b[a-z][a-z0-9.]*-\d+\b", line):
         return numbered[0].lower()
-    rest = (
-        re.sub(r"[^A-Za-z0-9]+", "-", _GENERIC_WORDS.sub(" ", _DATACENTRE.sub(" ", line))).strip("-").lower()
-    )
+    rest = re.sub(r"[^A-Za-z0-9]+", "-", _GENERIC_WORDS.sub(" ", _DATACENTRE.sub(" ", line)))
+    rest = rest.strip("-").lower()
     return rest if re.fullmatch(r"[a-z][a-z0-9-]{1,30}", rest) else ""
 
 

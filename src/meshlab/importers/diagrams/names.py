@@ -1,9 +1,12 @@
 """Parse machine names and roles from labels: master-1, k3s-control-01, Worker Node 2, worker-1..8, 3x worker."""
 
 import re
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Literal
+from typing import Any, Literal
 
+from meshlab.importers.partial_spec import PartialComponent
+from meshlab.model.components import Machine
 from meshlab.model.profiles import CHAINS
 
 Role = Literal["control-plane", "worker", ""]
@@ -106,6 +109,16 @@ class MachineNames:
     count_unknown: bool = False
 
 
+def expand_machines(
+    names: Sequence[str], role: str, fields: Mapping[str, Any], where: str, *, is_named: bool
+) -> list[PartialComponent]:
+    """Return the machines of one box, row or list item. Several machines cannot share its address."""
+    shared = {"role": role, **fields} if role else dict(fields)
+    if len(names) > 1:
+        shared.pop("address", None)
+    return [PartialComponent(Machine, name, shared, where, has_explicit_name=is_named) for name in names]
+
+
 def parse_machine_names(text: str) -> MachineNames | None:
     """Parse a numbered name, range, list or count from a label's title or an id."""
     line = _clean_line(extract_title(text))
@@ -136,14 +149,13 @@ def parse_machine_names(text: str) -> MachineNames | None:
     elif match["rest"] or not first_number.isdigit():
         return MachineNames((f"{stem}{first_number}{match['rest'].lower().replace('_', '-')}",), role)
     range_end = _RANGE_END.match(suffix)
+    first, last = int(first_number), int(range_end["last"]) if range_end else 0
     if (
         range_end
-        and int(first_number) < int(range_end["last"]) < int(first_number) + _MAX_MACHINES_PER_LABEL
+        and first < last < first + _MAX_MACHINES_PER_LABEL
         and _is_number_range(range_end["to"], suffix)
     ):
-        numbers = [
-            str(n).zfill(len(first_number)) for n in range(int(first_number), int(range_end["last"]) + 1)
-        ]
+        numbers = [str(n).zfill(len(first_number)) for n in range(first, last + 1)]
     else:
         numbers = [first_number]
         while item := _NEXT_LIST_NUMBER.match(suffix):
@@ -185,12 +197,9 @@ def parse_name_with_role(text: str) -> MachineNames | None:
 def extract_title(text: str) -> str:
     """Return a label's first line, joined with the second if the title wraps."""
     first_line, _, rest = text.partition("\n")
-    second_line = rest.split("\n", 1)[0]
-    return (
-        f"{first_line} {second_line.strip()}"
-        if detect_role(first_line) and _TITLE_CONTINUATION.match(second_line.strip())
-        else first_line
-    )
+    second_line = rest.split("\n", 1)[0].strip()
+    is_wrapped = detect_role(first_line) and _TITLE_CONTINUATION.match(second_line)
+    return f"{first_line} {second_line}" if is_wrapped else first_line
 
 
 def parse_hostname(text: str) -> str:
@@ -199,6 +208,11 @@ def parse_hostname(text: str) -> str:
     if _is_software(line) or not re.fullmatch(r"[A-Za-z][\w.-]*\d", line):
         return ""
     return _to_hostname(line)
+
+
+def parse_word_as_name(text: str) -> str:
+    """Return the machine name for a single word, or an empty string for any other text."""
+    return (parse_hostname(text) or text.lower()) if re.fullmatch(r"[A-Za-z][\w.-]*", text) else ""
 
 
 def detect_role(text: str) -> Role:

@@ -29,6 +29,7 @@ _BOTH_ROLES = re.compile(
 """Matches a label line or table cell, but not a sentence about masters and workers."""
 _ROLES = {"control-plane": r"\b(?:control[- ]?planes?|masters?)\b", "worker": r"\bworkers?\b"}
 _KMS = re.compile(r"\b(?:aws[- ]?kms|awskms|amazon kms)\b", re.IGNORECASE)
+_SHAMIR = re.compile(r"shamir|unseal keys|key shares|by hand|manual", re.IGNORECASE)
 
 
 class DesignProse:
@@ -158,14 +159,9 @@ class DesignProse:
         seal_sentences = [
             s for s in self._find_sentences(r"seal") if re.search(r"\bvault|openbao|unseal", s, re.IGNORECASE)
         ]
-        if any(
-            _KMS.search(sentence) and not _is_negated(sentence, _KMS.pattern) for sentence in seal_sentences
-        ):
+        if any(_KMS.search(one) and not _is_negated(one, _KMS.pattern) for one in seal_sentences):
             fields["seal"] = "awskms"
-        elif any(
-            re.search(r"shamir|unseal keys|key shares|by hand|manual", s, re.IGNORECASE)
-            for s in seal_sentences
-        ):
+        elif any(map(_SHAMIR.search, seal_sentences)):
             fields["seal"] = "shamir"
         return PartialComponent(model.Workload, "vault-server", fields, self.file)
 

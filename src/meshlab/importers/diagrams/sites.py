@@ -49,9 +49,8 @@ class SiteResolver:
         """Return the site for unplaced machines: the only site, or the only AWS region in the prose."""
         if len(self.parts) == 1:
             return next(iter(self.parts))
-        regions = {region for region, _ in aws_places(self.prose)}
-        if not self.parts and len(regions) == 1:
-            return self._ensure_site(LocationHint("aws-region", regions.pop()), 0)
+        if not self.parts and (region := self._region_from_prose()):
+            return self._ensure_site(LocationHint("aws-region", region), 0)
         return ""
 
     def zone_from_prose(self, site: str) -> str:

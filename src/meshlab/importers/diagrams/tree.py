@@ -32,6 +32,10 @@ class DiagramTree:
         """Return the boxes inside a frame, at any depth."""
         return self._descendants_by_frame.get(frame.id, [])
 
+    def find_ids_within(self, frame: Subgraph) -> set[str]:
+        """Return the ids of a frame and of the boxes inside it."""
+        return {frame.id, *(box.id for box in self.descendants(frame))}
+
     @cached_property
     def _frames(self) -> dict[str, Subgraph]:
         return {frame.id: frame for frame in self.chart.subgraphs}

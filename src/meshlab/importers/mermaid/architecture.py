@@ -2,10 +2,9 @@
 
 import re
 
-from meshlab.base.errors import Problem
-from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
+from meshlab.importers.mermaid.chart import ChartBuilder, Edge, Flowchart, Node, Subgraph
 from meshlab.importers.mermaid.labels import render_label
-from meshlab.importers.mermaid.source import MermaidSource
+from meshlab.importers.mermaid.source import MermaidSource, find_line_end
 
 _ID = r"\w(?:[\w-]*\w)?"
 _ELEMENT = re.compile(
@@ -21,34 +20,26 @@ _IGNORED_STATEMENT = re.compile(r"(?:title|accTitle|accDescr|align)\b.*")
 
 def read(source: MermaidSource, file: str) -> Flowchart:
     """Parse the diagram, listing invalid statements in `unread`. Raise `InputError` if all are invalid."""
-    nodes: dict[str, Node] = {}
-    groups: dict[str, Subgraph] = {}
+    chart = ChartBuilder(file)
     edges = []
-    problems = []
-    begin = source.text.find("\n", source.begin)
-    offset = begin if begin >= 0 else len(source.text)
+    offset = find_line_end(source.text, source.begin)
     for text in source.text[offset:].split("\n"):
         line = source.line(offset)
         statement = text.strip()
         offset += len(text) + 1
         if element := _ELEMENT.fullmatch(statement):
-            label = render_label(element["label"] or ("" if element["what"] == "junction" else element["id"]))
+            id_, parent = element["id"], element["parent"] or ""
+            label = render_label(element["label"] or ("" if element["what"] == "junction" else id_))
             if element["what"] == "group":
-                groups.setdefault(
-                    element["id"], Subgraph(element["id"], label, element["parent"] or "", line)
-                )
+                chart.subgraphs.setdefault(id_, Subgraph(id_, label, parent, line))
             else:
-                nodes.setdefault(element["id"], Node(element["id"], label, element["parent"] or "", line))
+                chart.nodes.setdefault(id_, Node(id_, label, parent, line))
         elif edge := _EDGE.fullmatch(statement):
             edges.append((edge, line))
         elif statement and not _IGNORED_STATEMENT.fullmatch(statement):
-            problems.append(
-                Problem(file, line, 0, f"expected a group, service or edge in {statement[:200]!r}")
-            )
-    parsed_edges = tuple(_edge(edge, nodes, line) for edge, line in edges)
-    return Flowchart(
-        "TD", tuple(nodes.values()), tuple(groups.values()), parsed_edges, tuple(problems)
-    ).normalize(file)
+            chart.report(line, f"expected a group, service or edge in {statement[:200]!r}")
+    chart.edges = [_edge(edge, chart.nodes, line) for edge, line in edges]
+    return chart.build()
 
 
 def _edge(edge: re.Match[str], nodes: dict[str, Node], line: int) -> Edge:

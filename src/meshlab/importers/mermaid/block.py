@@ -2,11 +2,10 @@
 
 import re
 
-from meshlab.base.errors import Problem
-from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
+from meshlab.importers.mermaid.chart import ChartBuilder, Edge, Flowchart, Node, Subgraph
 from meshlab.importers.mermaid.links import parse_arrow
 from meshlab.importers.mermaid.shapes import MermaidSyntaxError, parse_shape_label
-from meshlab.importers.mermaid.source import MermaidSource
+from meshlab.importers.mermaid.source import MermaidSource, find_line_end, skip_whitespace
 
 _ID = re.compile(r"[^()\[\n\-{}\s<>:=]++")
 _WIDTH = re.compile(r":\d++")
@@ -24,29 +23,23 @@ def read(source: MermaidSource, file: str) -> Flowchart:
     return _BlockParser(source, file).run()
 
 
-class _BlockParser:
+class _BlockParser(ChartBuilder):
     def __init__(self, source: MermaidSource, file: str) -> None:
+        super().__init__(file)
         self.source = source
         self.text = source.text
-        self.file = file
-        self.nodes: dict[str, Node] = {}
-        self.subgraphs: dict[str, Subgraph] = {}
-        self.edges: list[Edge] = []
-        self.unread: list[Problem] = []
-        self.open_subgraphs: list[str] = []
 
     def run(self) -> Flowchart:
         begin = re.compile(r"block(?:-beta)?").match(self.text, self.source.begin)
         offset = begin.end() if begin else len(self.text)
-        while (offset := self._skip_whitespace(offset)) < len(self.text):
+        while (offset := skip_whitespace(self.text, offset)) < len(self.text):
             offset = self._parse_statement(offset)
-        nodes = tuple(node for id_, node in self.nodes.items() if id_ not in self.subgraphs)
-        frames = tuple(self.subgraphs.values())
-        return Flowchart("TD", nodes, frames, tuple(self.edges), tuple(self.unread)).normalize(self.file)
+        self.nodes = {id_: node for id_, node in self.nodes.items() if id_ not in self.subgraphs}
+        return self.build()
 
     def _parse_statement(self, offset: int) -> int:
         if _END.match(self.text, offset):
-            self.open_subgraphs = self.open_subgraphs[:-1]
+            self.open_ids = self.open_ids[:-1]
             return offset + len("end")
         if ignored := _IGNORED_STATEMENT.match(self.text, offset):
             return ignored.end()
@@ -58,7 +51,7 @@ class _BlockParser:
             if not target_id:
                 break
             if arrow.shown:
-                line = self.source.line(self._skip_whitespace(arrow.begin))
+                line = self.source.line(skip_whitespace(self.text, arrow.begin))
                 self.edges.append(Edge(id_, target_id, arrow.label, arrow.bidirectional, arrow.dotted, line))
             id_ = target_id
             offset = end
@@ -72,28 +65,22 @@ class _BlockParser:
         if id_match:
             offset, label_text = self._label(id_match.end())
             title = title if label_text is None else label_text
-        self.subgraphs.setdefault(
-            id_, Subgraph(id_, title, self.open_subgraphs[-1] if self.open_subgraphs else "", line)
-        )
-        self.open_subgraphs.append(id_)
+        self.subgraphs.setdefault(id_, Subgraph(id_, title, self.parent, line))
+        self.open_ids.append(id_)
         return self._skip_width(offset)
 
     def _parse_node(self, offset: int) -> tuple[str, int]:
         """Register a block and return its id and end offset. The id is empty if there is no block."""
         match = _ID.match(self.text, offset)
         if match is None:
-            end = self.text.find("\n", offset)
-            end = end if end >= 0 else len(self.text)
+            end = find_line_end(self.text, offset)
             rest = self.text[offset:end].strip()[:200]
-            self.unread.append(
-                Problem(self.file, self.source.line(offset), 0, f"expected a block at {rest!r}")
-            )
+            self.report(self.source.line(offset), f"expected a block at {rest!r}")
             return "", max(end, offset + 1)
         if pointer := _BLOCK_ARROW.match(self.text, match.end()):
             return "", self._skip_width(pointer.end())
         end, label_text = self._label(match.end())
-        parent = self.open_subgraphs[-1] if self.open_subgraphs else ""
-        node = Node(match[0], label_text or match[0], parent, self.source.line(offset))
+        node = Node(match[0], label_text or match[0], self.parent, self.source.line(offset))
         if match[0] not in self.nodes or (label_text and self.nodes[match[0]].label == match[0]):
             self.nodes[match[0]] = node
         return match[0], self._skip_width(end)
@@ -102,15 +89,9 @@ class _BlockParser:
         try:
             return parse_shape_label(self.text, offset)
         except MermaidSyntaxError as error:
-            self.unread.append(Problem(self.file, self.source.line(error.at), 0, str(error)))
-            # Skip the rest of the line. The modulo turns -1 (no newline) into the end of the text.
-            return self.text.find("\n", offset) % (len(self.text) + 1), None
+            self.report(self.source.line(error.at), str(error))
+            return find_line_end(self.text, offset), None
 
     def _skip_width(self, offset: int) -> int:
         width = _WIDTH.match(self.text, offset)
         return width.end() if width else offset
-
-    def _skip_whitespace(self, offset: int) -> int:
-        while self.text[offset : offset + 1].isspace():
-            offset += 1
-        return offset

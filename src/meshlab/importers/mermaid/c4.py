@@ -5,14 +5,12 @@ A label has the name, technology and description on separate lines.
 
 import re
 
-from meshlab.base.errors import Problem
-from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
+from meshlab.importers.mermaid.chart import ChartBuilder, Edge, Flowchart, Node, Subgraph
 from meshlab.importers.mermaid.labels import render_label
 from meshlab.importers.mermaid.source import MermaidSource
 
-# The group `what` is the macro name, and `said` is its argument list.
 _ELEMENT = re.compile(
-    r'\s*+(?P<what>\w++)[ \t]*+\((?P<said>(?>[^()"\n]++|"[^"]*+")*+)\)(?>(?P<opens>\s*+\{))?+'
+    r'\s*+(?P<macro>\w++)[ \t]*+\((?P<arguments>(?>[^()"\n]++|"[^"]*+")*+)\)(?>(?P<opens>\s*+\{))?+'
 )
 _END = re.compile(r"\s*+\}")
 _LINE = re.compile(r"\s*+([^\n]*+)")
@@ -32,15 +30,10 @@ def read(source: MermaidSource, file: str) -> Flowchart:
     return _C4Parser(source, file).read()
 
 
-class _C4Parser:
+class _C4Parser(ChartBuilder):
     def __init__(self, source: MermaidSource, file: str) -> None:
+        super().__init__(file)
         self.source = source
-        self.file = file
-        self.nodes: dict[str, Node] = {}
-        self.subgraphs: dict[str, Subgraph] = {}
-        self.edges: list[Edge] = []
-        self.unread: list[Problem] = []
-        self.open_subgraphs = [""]
 
     def read(self) -> Flowchart:
         text = self.source.text
@@ -49,38 +42,29 @@ class _C4Parser:
             if element := _ELEMENT.match(text, offset):
                 offset = element.end()
                 self._add_element(element)
-            elif (end := _END.match(text, offset)) and len(self.open_subgraphs) > 1:
+            elif (end := _END.match(text, offset)) and self.open_ids:
                 offset = end.end()
-                self.open_subgraphs.pop()
+                self.open_ids.pop()
             elif line := _LINE.match(text, offset):
                 offset = line.end()
                 if not _IGNORED_STATEMENT.fullmatch(line[1]):
                     self._report_unparsed(line, line[1])
-        return Flowchart(
-            "TD",
-            tuple(self.nodes.values()),
-            tuple(self.subgraphs.values()),
-            tuple(self.edges),
-            tuple(self.unread),
-        ).normalize(self.file)
+        return self.build()
 
     def _report_unparsed(self, match: re.Match[str], statement: str) -> None:
-        line = self.source.line(match.end())
-        self.unread.append(
-            Problem(self.file, line, 0, f"unrecognised C4 statement: {statement.strip()[:200]!r}")
-        )
+        self.report(self.source.line(match.end()), f"unrecognised C4 statement: {statement.strip()[:200]!r}")
 
     def _add_element(self, element: re.Match[str]) -> None:
-        macro = element["what"]
-        arguments = _parse_arguments(element["said"])
-        line = self.source.line(element.start("what"))
+        macro = element["macro"]
+        arguments = _parse_arguments(element["arguments"])
+        line = self.source.line(element.start("macro"))
         # Argument 0 is the id. People and systems have no technology, and a boundary is labelled by its name only.
         if (box := _NODE_MACRO.fullmatch(macro)) and arguments:
             label = _label(arguments[1 : 3 if box["plain"] else 4])
-            self.nodes[arguments[0]] = Node(arguments[0], label, self.open_subgraphs[-1], line)
+            self.nodes[arguments[0]] = Node(arguments[0], label, self.parent, line)
         elif (frame := _SUBGRAPH_MACRO.fullmatch(macro)) and arguments:
             label = _label(arguments[1 : 4 if frame["machine"] else 2])
-            self.subgraphs[arguments[0]] = Subgraph(arguments[0], label, self.open_subgraphs[-1], line)
+            self.subgraphs[arguments[0]] = Subgraph(arguments[0], label, self.parent, line)
         elif (relation := _RELATION.fullmatch(macro)) and len(arguments) > 1 + bool(relation["numbered"]):
             a, b, *label_parts = arguments[1:] if relation["numbered"] else arguments
             ends = (b, a) if relation["back"] else (a, b)
@@ -88,8 +72,8 @@ class _C4Parser:
         elif not _IGNORED_STATEMENT.fullmatch(macro):
             self._report_unparsed(element, element[0])
         if element["opens"]:
-            self.open_subgraphs.append(
-                arguments[0] if arguments and arguments[0] in self.subgraphs else self.open_subgraphs[-1]
+            self.open_ids.append(
+                arguments[0] if arguments and arguments[0] in self.subgraphs else self.parent
             )
 
 

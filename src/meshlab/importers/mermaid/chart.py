@@ -1,6 +1,5 @@
 """The data model of a parsed diagram: nodes, subgraphs and edges with their line numbers."""
 
-from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
 from meshlab.base.errors import InputError, Problem
@@ -48,33 +47,46 @@ class Flowchart:
     edges: tuple[Edge, ...] = ()
     unread: tuple[Problem, ...] = field(default=(), compare=False)
 
-    def normalize(self, file: str) -> Flowchart:
-        """Drop dangling edges and nesting cycles. Raise `InputError` if the diagram contains only errors."""
+
+class ChartBuilder:
+    """The base of the parsers. It holds the elements found so far, and the ids of the subgraphs that are open."""
+
+    def __init__(self, file: str) -> None:
+        self.file = file
+        self.nodes: dict[str, Node] = {}
+        self.subgraphs: dict[str, Subgraph] = {}
+        self.edges: list[Edge] = []
+        self.unread: list[Problem] = []
+        self.open_ids: list[str] = []
+
+    @property
+    def parent(self) -> str:
+        """The id of the innermost open subgraph."""
+        return self.open_ids[-1] if self.open_ids else ""
+
+    def report(self, line: int, message: str, hint: str = "") -> None:
+        self.unread.append(Problem(self.file, line, 0, message, hint))
+
+    def build(self, direction: str = "TD") -> Flowchart:
+        """Return the chart without dangling edges and nesting cycles. Raise `InputError` if it has only errors."""
         if self.unread and not self.nodes and not self.subgraphs:
             raise InputError(self.unread)
-        parents = {subgraph.id: subgraph.parent for subgraph in self.subgraphs}
-        parents = _break_cycles({id_: parent for id_, parent in parents.items() if parent in parents})
-        defined_ids = {node.id for node in self.nodes} | {subgraph.id for subgraph in self.subgraphs}
-        dangling = [edge for edge in self.edges if not {edge.source, edge.target} <= defined_ids]
-        return replace(
-            self,
-            nodes=tuple(replace(n, parent=n.parent if n.parent in defined_ids else "") for n in self.nodes),
-            subgraphs=tuple(
-                replace(subgraph, parent=parents.get(subgraph.id, "")) for subgraph in self.subgraphs
-            ),
-            edges=tuple(edge for edge in self.edges if {edge.source, edge.target} <= defined_ids),
-            unread=tuple(sorted([*self.unread, *_problems(dangling, file)])),
+        parents = _break_cycles(
+            {id_: one.parent for id_, one in self.subgraphs.items() if one.parent in self.subgraphs}
         )
-
-
-def _problems(dangling: Iterable[Edge], file: str) -> Iterable[Problem]:
-    for edge in dangling:
-        yield Problem(
-            file,
-            edge.line,
-            0,
-            f"the arrow from {edge.source!r} to {edge.target!r} refers to an undefined node",
-        )
+        defined_ids = self.nodes.keys() | self.subgraphs.keys()
+        edges = []
+        for edge in self.edges:
+            if {edge.source, edge.target} <= defined_ids:
+                edges.append(edge)
+            else:
+                self.report(
+                    edge.line,
+                    f"the arrow from {edge.source!r} to {edge.target!r} refers to an undefined node",
+                )
+        nodes = (one if one.parent in defined_ids else replace(one, parent="") for one in self.nodes.values())
+        subgraphs = (replace(one, parent=parents.get(id_, "")) for id_, one in self.subgraphs.items())
+        return Flowchart(direction, tuple(nodes), tuple(subgraphs), tuple(edges), tuple(sorted(self.unread)))
 
 
 def _break_cycles(parents: dict[str, str]) -> dict[str, str]:

@@ -7,13 +7,12 @@ a whole diagram for one invalid statement. This parser skips the statement, or a
 import re
 from dataclasses import dataclass, field, replace
 
-from meshlab.base.errors import InputError, Problem
-from meshlab.importers.mermaid.attributes import parse_attributes
-from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
+from meshlab.base.errors import InputError
+from meshlab.importers.mermaid.chart import ChartBuilder, Edge, Flowchart, Node, Subgraph
 from meshlab.importers.mermaid.labels import render_label
 from meshlab.importers.mermaid.links import MermaidArrow, parse_arrow
-from meshlab.importers.mermaid.shapes import MermaidSyntaxError, parse_shape_label
-from meshlab.importers.mermaid.source import MermaidSource
+from meshlab.importers.mermaid.shapes import MAX_LABEL_LENGTH, MermaidSyntaxError, parse_shape_label
+from meshlab.importers.mermaid.source import MermaidSource, find_line_end
 
 _MAX_EDGES = 20_000
 _MAX_ERRORS = 1_000
@@ -40,6 +39,13 @@ _ID = re.compile(rf"{_ID_TOKEN}(?>(?![xo](?:--|==|-\.)){_ID_TOKEN})*+")
 _SPACE_BEFORE_SHAPE = re.compile(r"[ \t]++(?=[\[({])")
 _AND = re.compile(r"\s*+&\s*+")
 _CLASS = re.compile(r":::[\w-]++(?>,[\w-]++)*+")
+_ATTRIBUTES = re.compile(r'@\{([^}"]*+(?>"[^"]*+"[^}"]*+)*+)\}')
+_QUOTED = re.compile(r'"[^"]*+"')
+_KEY = r""""?(\w+)"?[ \t]*+:[ \t]*+(?:"((?>[^"\\]|\\.)*+)"|'((?>[^']|'')*+)'"""
+_SINGLE_LINE_ATTRIBUTE = re.compile(rf'{_KEY}|([^,"]*+))')
+# A YAML block scalar continues while lines keep the indentation of its first line.
+_BLOCK_SCALAR = r"[|>][-+]?[ \t]*+\n(?P<pad>[ \t]++)([^\n]*+(?>\n(?P=pad)[^\n]*+)*+)"
+_MULTILINE_ATTRIBUTE = re.compile(rf"{_KEY}|{_BLOCK_SCALAR}|([^\n]*+))")
 
 
 @dataclass
@@ -66,18 +72,15 @@ def read(source: MermaidSource, file: str) -> Flowchart:
     return _FlowchartParser(source, file).read()
 
 
-class _FlowchartParser:
+class _FlowchartParser(ChartBuilder):
     def __init__(self, source: MermaidSource, file: str) -> None:
+        super().__init__(file)
         self.source = source
         self.text = source.text
-        self.file = file
-        self.unread: list[Problem] = []
-        self.nodes: dict[str, Node] = {}
-        self.edges: list[Edge] = []
         self.edge_ids: set[str] = set()
-        self.subgraphs: dict[str, _OpenSubgraph] = {}
         self.open_subgraphs = [_OpenSubgraph("", "", 0)]
         self.parents: dict[str, str] = {}
+        self.closed: dict[str, _OpenSubgraph] = {}
         self.closed_count = 0
 
     def read(self) -> Flowchart:
@@ -96,33 +99,24 @@ class _FlowchartParser:
                 offset = self._parse_statement(offset)
             except MermaidSyntaxError as error:
                 self._report_unparsed(error.at, str(error))
-                end = self.text.find("\n", error.at)
-                offset = end if end >= 0 else len(self.text)
+                offset = find_line_end(self.text, error.at)
         while len(self.open_subgraphs) > 1:
-            self._report_unparsed(
-                self.open_subgraphs[-1].offset,
-                f"subgraph {self.open_subgraphs[-1].label!r} has no `end`",
-                "add one",
-            )
+            frame = self.open_subgraphs[-1]
+            self._report_unparsed(frame.offset, f"subgraph {frame.label!r} has no `end`", "add one")
             self._close()
-        return self._chart(direction).normalize(self.file)
-
-    def _chart(self, direction: str) -> Flowchart:
-        parents = self.parents
-        nodes = [
-            replace(n, parent=parents.get(n.id, ""))
-            for n in self.nodes.values()
-            if n.id not in self.subgraphs
-        ]
-        frames = sorted(self.subgraphs.items(), key=lambda item: item[1].offset)
-        subgraphs = [Subgraph(n, f.label, parents.get(n, ""), self.source.line(f.offset)) for n, f in frames]
-        return Flowchart(direction, tuple(nodes), tuple(subgraphs), tuple(self.edges), tuple(self.unread))
+        for id_, frame in sorted(self.closed.items(), key=lambda item: item[1].offset):
+            self.subgraphs[id_] = Subgraph(
+                id_, frame.label, self.parents.get(id_, ""), self.source.line(frame.offset)
+            )
+            self.nodes.pop(id_, None)
+        self.nodes = {
+            id_: replace(node, parent=self.parents.get(id_, "")) for id_, node in self.nodes.items()
+        }
+        return self.build(direction)
 
     def _report_unparsed(self, offset: int, reason: str, hint: str = "") -> None:
         statement = self.text[offset : offset + 200].split("\n", 1)[0].strip()
-        self.unread.append(
-            Problem(self.file, self.source.line(offset), 0, f"{reason}, in {statement!r}", hint)
-        )
+        self.report(self.source.line(offset), f"{reason}, in {statement!r}", hint)
 
     def _skip(self, offset: int) -> int:
         separator = _STATEMENT_SEPARATOR.match(self.text, offset)
@@ -174,7 +168,7 @@ class _FlowchartParser:
         self.closed_count += 1
         for member in frame.members:
             self.parents.setdefault(member, name)
-        self.subgraphs.setdefault(name, frame)
+        self.closed.setdefault(name, frame)
         self.open_subgraphs[-1].members[name] = None
 
     def _parse_chain(self, begin: int) -> int:
@@ -207,15 +201,9 @@ class _FlowchartParser:
             space = _SPACE_BEFORE_SHAPE.match(self.text, name.end())
             end, label_text = parse_shape_label(self.text, space.end() if space else name.end())
             end, attribute_label = parse_attributes(self.text, self._skip_class(end))
-            nodes.append(
-                _NodeReference(
-                    name[0],
-                    label_text
-                    if attribute_label is None or (label_text and not attribute_label)
-                    else attribute_label,
-                    offset,
-                )
-            )
+            if attribute_label or (attribute_label == "" and not label_text):
+                label_text = attribute_label
+            nodes.append(_NodeReference(name[0], label_text, offset))
             offset = self._skip_class(end)
             ampersand = _AND.match(self.text, offset)
             if not ampersand:
@@ -248,3 +236,23 @@ class _FlowchartParser:
                 Edge(source, target, arrow.label, arrow.bidirectional, arrow.dotted, line)
                 for source, target in pairs
             ]
+
+
+def parse_attributes(text: str, offset: int) -> tuple[int, str | None]:
+    """Return the offset after `@{…}` and its label. A missing label is None, or "" for an icon or image.
+
+    Raise `MermaidSyntaxError` if the brace is not closed.
+    """
+    if not text.startswith("@{", offset):
+        return offset, None
+    match = _ATTRIBUTES.match(text, offset, offset + MAX_LABEL_LENGTH)
+    if not match:
+        raise MermaidSyntaxError("'@{' is not closed", offset)
+    body = _QUOTED.sub(lambda quoted: quoted[0].replace("\n", "<br>"), match[1])
+    pattern = _MULTILINE_ATTRIBUTE if "\n" in body else _SINGLE_LINE_ATTRIBUTE
+    values = {pair[1]: pair[pair.lastindex or 1] for pair in pattern.finditer(body)}
+    if values.get("label", "").strip():
+        return match.end(), render_label(
+            values["label"].replace("''", "'").replace('\\"', '"'), markdown=True
+        )
+    return match.end(), "" if {"icon", "img"} & set(values) else None

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from meshlab.importers.mermaid.labels import render_label
 from meshlab.importers.mermaid.shapes import MAX_LABEL_LENGTH
+from meshlab.importers.mermaid.source import skip_whitespace
 
 
 @dataclass(frozen=True)
@@ -39,10 +40,10 @@ _HEADS = {"": "", "<": ">", "x": "x", "o": "o"}
 
 def parse_arrow(text: str, offset: int) -> MermaidArrow | None:
     """Parse the arrow after a node, possibly on a later line. Return None if there is none."""
-    begin = offset = _skip_whitespace(text, offset)
+    begin = offset = skip_whitespace(text, offset)
     id_match = _ID.match(text, offset)
     if id_match:
-        offset = _skip_whitespace(text, id_match.end())
+        offset = skip_whitespace(text, id_match.end())
     if line := _ARROW_PATTERN.match(text, offset):
         tail = line[1] or ""
         stroke = line[2] or ""
@@ -56,29 +57,21 @@ def parse_arrow(text: str, offset: int) -> MermaidArrow | None:
         tail = opening[1]
         stroke = label_match[3] or label_match[5]
         end = label_match.end()
-        label = (
-            label_match[1]
-            if label_match[1] is not None
-            else _without_tail(label_match[2] or label_match[4] or "", opening[2])
-        )
+        label = label_match[1]
+        if label is None:
+            label = _without_tail(label_match[2] or label_match[4] or "", opening[2])
     else:
         return None
     bidirectional = bool(tail) and stroke[-1] == _HEADS[tail]
     return MermaidArrow(
         begin,
-        _skip_whitespace(text, end),
+        skip_whitespace(text, end),
         render_label(label),
         bidirectional,
         "." in stroke,
         bool(stroke),
         id_match[1] if id_match else "",
     )
-
-
-def _skip_whitespace(text: str, offset: int) -> int:
-    while text[offset : offset + 1].isspace():
-        offset += 1
-    return offset
 
 
 def _without_tail(label: str, sign: str) -> str:

@@ -60,11 +60,8 @@ def parse_shape_label(text: str, offset: int) -> tuple[int, str | None]:
     for shape in _SHAPES:
         if match := shape.match(text, offset, offset + MAX_LABEL_LENGTH):
             return match.end(), render_label((match[1] or "") + match[2])
-    lenient_match = (
-        _LENIENT_SHAPES[text[offset]].match(text, offset, offset + MAX_LABEL_LENGTH)
-        if text[offset] != ">"
-        else None
-    )
+    lenient_shape = _LENIENT_SHAPES.get(text[offset])
+    lenient_match = lenient_shape.match(text, offset, offset + MAX_LABEL_LENGTH) if lenient_shape else None
     if not lenient_match:
         raise MermaidSyntaxError(f"{text[offset]!r} is not closed", offset)
     return lenient_match.end(), render_label(lenient_match[1])

@@ -33,6 +33,17 @@ class MermaidSource:
         return self._lines[min(bisect_right(self._starts, offset), len(self._lines)) - 1]
 
 
+def skip_whitespace(text: str, offset: int) -> int:
+    while text[offset : offset + 1].isspace():
+        offset += 1
+    return offset
+
+
+def find_line_end(text: str, offset: int) -> int:
+    end = text.find("\n", offset)
+    return end if end >= 0 else len(text)
+
+
 def _without_comments(text: str, first_line: int) -> list[tuple[int, str]]:
     lines = _without_directives(text).split("\n")
     numbered_lines = list(enumerate(lines, first_line))

@@ -16,6 +16,7 @@ from meshlab.importers.snapshot.addresses import (
     list_recorded_addresses,
     record_addresses,
 )
+from meshlab.importers.snapshot.revisions import iter_containers
 
 CONFIG_MAP = "ConfigMap"
 _CA_BUNDLES = ("kube-root-ca.crt", "openshift-service-ca.crt")
@@ -96,10 +97,7 @@ def record_confirmed_hosts(
 
 def list_config_map_uses(pod_spec: Mapping[str, Any]) -> list[ConfigMapUse]:
     """Return the references to ConfigMaps in a pod's environments and volumes."""
-    uses: list[ConfigMapUse] = []
-    for group in ("containers", "initContainers"):
-        for container in as_mappings(pod_spec.get(group)):
-            uses += _iter_environment_uses(container)
+    uses = [use for container in iter_containers(pod_spec) for use in _iter_environment_uses(container)]
     for volume in as_mappings(pod_spec.get("volumes")):
         for source in (volume, *as_mappings(as_mapping(volume.get("projected")).get("sources"))):
             if reference := as_mapping(source.get("configMap")):

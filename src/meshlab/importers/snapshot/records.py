@@ -1,6 +1,6 @@
 """The record of one object in a cluster snapshot, with the file or live system that it was read from."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from functools import cached_property
 from typing import Any
@@ -141,6 +141,10 @@ class Record:
     def condition(self, name: str) -> dict[str, Any]:
         """Return the condition of this type; empty if the object has none."""
         return find_status_condition(self.data, name)
+
+    def with_namespace(self, namespace: str) -> Record:
+        metadata = {**as_mapping(self.get("metadata")), "namespace": namespace}
+        return replace(self, data={**self.data, "metadata": metadata})
 
 
 def resolve_namespace(kind: str, declared: Any) -> str:

@@ -1,7 +1,7 @@
 """Keep what shows how an object changed, before its values are masked and its managed fields are dropped."""
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from meshlab.base.masking.text import MASK
@@ -23,6 +23,12 @@ _TEMPLATE_PATHS = {
 def get_pod_template(kind: str, data: dict[str, Any]) -> dict[str, Any]:
     """Return the pod template of a workload or revision; empty for other kinds."""
     return as_mapping(dig(data, *_TEMPLATE_PATHS[kind])) if kind in _TEMPLATE_PATHS else {}
+
+
+def iter_containers(pod_spec: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+    """Yield the containers of a pod, and then its init containers."""
+    for group in ("containers", "initContainers"):
+        yield from as_mappings(pod_spec.get(group))
 
 
 def fingerprint_template(template: dict[str, Any]) -> dict[str, Fingerprint]:

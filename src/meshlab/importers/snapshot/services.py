@@ -12,6 +12,7 @@ from meshlab.importers.snapshot.addresses import (
     list_recorded_addresses,
 )
 from meshlab.importers.snapshot.config_maps import CONFIG_MAP, list_config_map_uses
+from meshlab.importers.snapshot.revisions import iter_containers
 
 _NAME_PATTERN = re.compile(
     r"(?P<labels>[a-z][a-z0-9-]*(?:\.[a-z0-9-]+){0,2}?)(?P<svc_suffix>\.svc(?:\.[a-z0-9-]+)*)?\.?"
@@ -104,9 +105,8 @@ class ServiceResolver:
         self, pod_spec: Mapping[str, Any], namespace: str
     ) -> Iterator[tuple[str, str, str, Record | None]]:
         """Yield the fields of a `ServiceReference` that follow its address, for each possible address."""
-        for group in ("containers", "initContainers"):
-            for container in as_mappings(pod_spec.get(group)):
-                yield from ((*setting, None) for setting in iter_container_addresses(container))
+        for container in iter_containers(pod_spec):
+            yield from ((*setting, None) for setting in iter_container_addresses(container))
         for use in list_config_map_uses(pod_spec):
             config_map = self._snapshot.find(CONFIG_MAP, namespace, use.name)
             if config_map is None:

@@ -4,9 +4,9 @@ The snapshot also stores its coverage, which is the kinds and namespaces that we
 """
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 from functools import cached_property
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.parsing.coercion import as_mapping, as_string
 from meshlab.importers.snapshot.config_maps import CONFIG_MAP, record_confirmed_hosts
 from meshlab.importers.snapshot.coverage import Coverage
@@ -122,20 +122,16 @@ class Snapshot:
         """Return the Events of an object, without those of an earlier object of the same name."""
         uid = record.get("metadata", "uid")
         # The kubelet uses a Node's name, and a static pod's configuration hash, in place of the UID.
-        accepted_uids = (
-            None,
-            uid,
-            record.name,
-            record.get("metadata", "annotations", "kubernetes.io/config.mirror"),
-        )
+        config_hash = record.get("metadata", "annotations", "kubernetes.io/config.mirror")
+        accepted_uids = (None, uid, record.name, config_hash)
         events = self._events.get(record.key, [])
-        return [event for event in events if not uid or _get_event_subject(event).get("uid") in accepted_uids]
+        return [event for event in events if not uid or get_event_subject(event).get("uid") in accepted_uids]
 
     @cached_property
     def _events(self) -> dict[Key, list[Record]]:
         events: dict[Key, list[Record]] = {}
         for event in self.get_records("Event"):
-            subject = _get_event_subject(event)
+            subject = get_event_subject(event)
             kind = as_string(subject.get("kind"))
             namespace = resolve_namespace(kind, subject.get("namespace") or event.namespace)
             events.setdefault((kind, namespace, as_string(subject.get("name"))), []).append(event)
@@ -158,19 +154,18 @@ class Snapshot:
         if relevant_reads:
             return ""
         if scopes := sorted({read.scope for read in reads if read.complete}):
-            suffix = f" and {len(scopes) - 5} more" if len(scopes) > 5 else ""
-            return f"{kind} objects were read only in {', '.join(scopes[:5])}{suffix}"
+            return f"{kind} objects were read only in {join_truncated(scopes, 5)}"
         return f"{kind} objects were not read"
 
 
-def _get_event_subject(event: Record) -> dict[str, object]:
+def get_event_subject(event: Record) -> dict[str, object]:
     return as_mapping(event.get("involvedObject") or event.get("regarding"))
 
 
 def _described_object(record: Record) -> tuple[str, str]:
     """Return the kind and name of the object that a record is about."""
     if record.kind == "Event":
-        subject = _get_event_subject(record)
+        subject = get_event_subject(record)
         return as_string(subject.get("kind")), as_string(subject.get("name"))
     return record.kind.removesuffix("Metrics"), record.name
 
@@ -204,8 +199,7 @@ def _with_namespaces(records: list[Record]) -> Iterator[Record]:
         choices = candidates.get(record, set())
         if len(choices) == 1:
             [namespace] = choices
-            metadata = {**as_mapping(record.get("metadata")), "namespace": namespace}
-            yield replace(record, data={**record.data, "metadata": metadata})
+            yield record.with_namespace(namespace)
             continue
         is_ambiguous_pod = len(choices) > 1 and record.kind == "Pod"
         if not is_ambiguous_pod or (record.health.state == "down" and record.name not in failing_elsewhere):

@@ -4,7 +4,12 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from meshlab.base.parsing.coercion import as_number, as_string, as_strings
-from meshlab.importers.configs.aws.resources import INSTANCE_RESOURCE_TYPES, Resource, Resources
+from meshlab.importers.configs.aws.resources import (
+    INSTANCE_RESOURCE_TYPES,
+    MACHINE_RESOURCE_TYPES,
+    Resource,
+    Resources,
+)
 from meshlab.importers.configs.normalize import normalize_cidr, normalize_name
 from meshlab.importers.partial_spec import PartialComponent
 from meshlab.model.components import EgressRule, Firewall, FirewallRule, LoadBalancer
@@ -12,6 +17,7 @@ from meshlab.model.components import EgressRule, Firewall, FirewallRule, LoadBal
 MachineNameLookup = Callable[[Iterable[Resource]], tuple[str, ...]]
 """A function that returns the machine names of resources."""
 _ALL_PORTS = (1, 65535)
+_API_PORTS = {6443, 50000}
 _TARGET_GROUPS = ("aws_lb_target_group", "aws_alb_target_group")
 _ATTACHMENTS = tuple(f"{kind}_attachment" for kind in _TARGET_GROUPS)
 
@@ -32,7 +38,7 @@ def import_firewalls(
     members = {
         address: get_machine_names(
             resource
-            for resource in resources.find_by_type(*INSTANCE_RESOURCE_TYPES, "aws_autoscaling_group")
+            for resource in resources.find_by_type(*MACHINE_RESOURCE_TYPES)
             if group in _find_security_groups(resources, resource)
         )
         for address, group in groups.items()
@@ -52,15 +58,14 @@ def import_firewalls(
         if address not in in_use and group_names[address] not in sources:
             continue
         ingress = tuple(rule for rule in rules[address] if rule.sources) if address in in_use else ()
-        if address in in_use and len(ingress) < len(rules[address]):
-            left_out.append(f"{file}: {address}: rules whose sources are not CIDRs or groups in this file")
         fields: dict[str, Any] = {"machines": members[address], "rules": ingress}
+        unresolved = ["sources"] if address in in_use and len(ingress) < len(rules[address]) else []
         if address in in_use and egress[address]:
             fields["egress"] = tuple(rule for rule in egress[address] if rule.destinations)
             if len(fields["egress"]) < len(egress[address]):
-                left_out.append(
-                    f"{file}: {address}: rules whose destinations are not CIDRs or groups in this file"
-                )
+                unresolved.append("destinations")
+        for peers in unresolved:
+            left_out.append(f"{file}: {address}: rules whose {peers} are not CIDRs or groups in this file")
         components.append(PartialComponent(Firewall, group_names[address], fields, f"{file}: {address}"))
     return components
 
@@ -149,30 +154,40 @@ def import_load_balancers(
         listeners = resources.find_referrers(
             resource, "load_balancer_arn", "aws_lb_listener", "aws_alb_listener"
         )
-        groups = list(
-            {
-                g.address: g for listener in listeners for g in _find_target_groups(resources, listener)
-            }.values()
-        )
+        groups = [group for listener in listeners for group in _find_target_groups(resources, listener)]
         targets = get_machine_names(target for group in groups for target in _iter_targets(resources, group))
         is_nlb = resource.text("load_balancer_type") == "network"
         fields = {
             "technology": "aws-nlb" if is_nlb else "other",
             "keeps_client_address": is_nlb and any(_preserves_client_ip(group) for group in groups),
         }
-        components.append(
-            _build_load_balancer(
-                resource, [listener.number("port") for listener in listeners], targets, fields, file
-            )
-        )
+        ports = [listener.number("port") for listener in listeners]
+        components.append(_build_load_balancer(resource, ports, targets, fields, file))
     for resource in resources.find_by_type("aws_elb"):
-        targets = get_machine_names(find_classic_targets(resources, resource))
+        targets = get_machine_names(_find_classic_targets(resources, resource))
         ports = [as_number(block.get("lb_port")) for block in resource.blocks("listener")]
         components.append(_build_load_balancer(resource, ports, targets, {"technology": "other"}, file))
     return [part for part in components if part.get("targets")]
 
 
-def find_classic_targets(resources: Resources, balancer: Resource) -> Iterator[Resource]:
+def find_api_targets(resources: Resources) -> set[str]:
+    """Return the addresses of the load balancer targets for the Kubernetes and Talos API ports."""
+    targets: list[Resource] = []
+    for attachment in resources.find_by_type(*_ATTACHMENTS):
+        groups = resources.find_referenced(attachment, "target_group_arn", *_TARGET_GROUPS)
+        if any(resource.number("port") in _API_PORTS for resource in (attachment, *groups)):
+            targets += resources.find_referenced(attachment, "target_id")
+    for scaling_group in resources.find_by_type("aws_autoscaling_group"):
+        groups = resources.find_referenced(scaling_group, "target_group_arns", *_TARGET_GROUPS)
+        if any(group.number("port") in _API_PORTS for group in groups):
+            targets.append(scaling_group)
+    for balancer in resources.find_by_type("aws_elb"):
+        if any(as_number(block.get("instance_port")) in _API_PORTS for block in balancer.blocks("listener")):
+            targets += _find_classic_targets(resources, balancer)
+    return {target.address for target in targets}
+
+
+def _find_classic_targets(resources: Resources, balancer: Resource) -> Iterator[Resource]:
     """Yield the listed and attached instances of a Classic Load Balancer."""
     yield from resources.find_referenced(balancer, "instances", *INSTANCE_RESOURCE_TYPES)
     for attachment in resources.find_referrers(balancer, "elb", "aws_elb_attachment"):
@@ -206,11 +221,8 @@ def _iter_targets(resources: Resources, group: Resource) -> Iterator[Resource]:
     for attachment in resources.find_referrers(group, "target_group_arn", *_ATTACHMENTS):
         yield from resources.find_referenced(attachment, "target_id")
         address = attachment.text("target_id")
-        yield from (
-            i
-            for i in resources.find_by_type(*INSTANCE_RESOURCE_TYPES)
-            if address and i.text("private_ip") == address
-        )
+        instances = resources.find_by_type(*INSTANCE_RESOURCE_TYPES)
+        yield from (instance for instance in instances if address and instance.text("private_ip") == address)
     yield from resources.find_referrers(group, "target_group_arns", "aws_autoscaling_group")
 
 

@@ -12,9 +12,23 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from meshlab.base.parsing.coercion import as_mappings, as_number, as_string, as_strings
-from meshlab.importers.configs.aws.access import find_classic_targets, import_firewalls, import_load_balancers
-from meshlab.importers.configs.aws.resources import INSTANCE_RESOURCE_TYPES, Resource, Resources
-from meshlab.importers.configs.normalize import normalize_address, normalize_cidr, normalize_name
+from meshlab.importers.configs.aws.access import (
+    find_api_targets,
+    import_firewalls,
+    import_load_balancers,
+)
+from meshlab.importers.configs.aws.resources import (
+    INSTANCE_RESOURCE_TYPES,
+    MACHINE_RESOURCE_TYPES,
+    Resource,
+    Resources,
+)
+from meshlab.importers.configs.normalize import (
+    normalize_address,
+    normalize_cidr,
+    normalize_name,
+    without_empty,
+)
 from meshlab.importers.configs.places import resolve_placement
 from meshlab.importers.configs.roles import is_outside_cluster, role_by_names, role_by_tags
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
@@ -24,7 +38,6 @@ GIB = 2.0**30
 _MAX_GROUP_SIZE = 10_000
 _ANY_INSTANCE_TYPE = "any type that meets its instance requirements"
 EBS_TYPES: dict[str, Any] = {kind: kind for kind in ("gp2", "gp3", "io1", "io2", "st1", "sc1", "standard")}
-_API_PORTS = {6443, 50000}
 _IMPORTED_TYPES = re.compile(
     r"aws_(?:(?:default_)?vpc|(?:default_)?subnet|instance|spot_instance_request|autoscaling_group|launch_\w+|ebs_volume|volume_attachment|eip\w*|security_group\w*"
     r"|vpc_security_group_\w+|lb|alb|elb|elb_attachment|lb_listener|lb_target_group\w*|alb_listener|alb_target_group\w*)"
@@ -52,14 +65,13 @@ def import_aws_resources(resources: Resources, file: str) -> PartialSpec:
     """Convert AWS resources to a partial spec."""
     machines = ImportedMachines()
     groups: list[PartialComponent] = []
-    names = _choose_unique_names(
-        [resource for resource in resources.find_by_type(*INSTANCE_RESOURCE_TYPES) if not resource.data]
-    )
-    api_targets = _find_api_targets(resources)
-    for resource in resources.find_by_type(*INSTANCE_RESOURCE_TYPES):
+    instances = [
+        resource for resource in resources.find_by_type(*INSTANCE_RESOURCE_TYPES) if not resource.data
+    ]
+    names = _choose_unique_names(instances)
+    api_targets = find_api_targets(resources)
+    for resource in instances:
         where = f"{file}: {resource.address}"
-        if resource.data:
-            continue
         if is_outside_cluster(resource.display_name, resource.base) and not role_by_tags(resource.values):
             machines.left_out.append(f"{where}: the name suggests it is not a cluster node")
             continue
@@ -72,10 +84,8 @@ def import_aws_resources(resources: Resources, file: str) -> PartialSpec:
             resources, resource, f"{file}: {resource.address}", machines, resource.address in api_targets
         )
     machine_parts = [part for parts in machines.parts.values() for part in parts]
-    balancers_and_firewalls = (
-        import_load_balancers(resources, machines.names, file),
-        import_firewalls(resources, machines.names, file, machines.left_out),
-    )
+    balancers = import_load_balancers(resources, machines.names, file)
+    firewalls = import_firewalls(resources, machines.names, file, machines.left_out)
     unsupported_counts = Counter(
         resource.type
         for resource in resources.all
@@ -86,40 +96,24 @@ def import_aws_resources(resources: Resources, file: str) -> PartialSpec:
         for kind, count in sorted(unsupported_counts.items())
         if not _IGNORED_TYPES.fullmatch(kind)
     ]
-    parts = (
-        *_iter_sites_and_zones(resources, machines, machine_parts, file),
-        *machine_parts,
-        *groups,
-        *balancers_and_firewalls[0],
-        *balancers_and_firewalls[1],
-    )
+    places = list(_iter_sites_and_zones(resources, machines, file))
     machines.left_out += [
         f"{file}: {address}: {attribute} is {local}, which a Terraform plan does not resolve, so related resources "
         "may be missing; import the state or the .tf files"
         for (address, attribute), local in resources.unresolved_locals.items()
     ]
-    return PartialSpec(parts, left_out=tuple(machines.left_out))
+    return PartialSpec(
+        (*places, *machine_parts, *groups, *balancers, *firewalls), left_out=tuple(machines.left_out)
+    )
 
 
 def _choose_unique_names(instances: list[Resource]) -> dict[str, str]:
     """Map each instance address to the first of its candidate names that is unique."""
-    choices = [
-        (
-            resource,
-            (
-                resource.display_name,
-                "-".join(filter(None, (resource.base.split(".")[-1], resource.key))),
-                resource.path,
-            ),
-        )
-        for resource in instances
-    ]
-    counts = [Counter(names) for names in zip(*(names for _, names in choices), strict=True)]
+    choices = {one.address: (one.display_name, one.short_address, one.path) for one in instances}
+    counts = Counter(choice for names in choices.values() for choice in enumerate(names))
     return {
-        resource.address: next(
-            (n for n, count in zip(names, counts, strict=True) if count[n] == 1), resource.address
-        )
-        for resource, names in choices
+        address: next((name for rank, name in enumerate(names) if counts[rank, name] == 1), address)
+        for address, names in choices.items()
     }
 
 
@@ -164,14 +158,7 @@ def _import_instance(
     elif "public_ip" not in resource.values and subnets:  # not created yet, so the subnet decides
         fields["public_address"] = subnets[0].values.get("map_public_ip_on_launch") is True
     ids = {"instance": resource.text("id"), "address": public_ip, "hostname": resource.text("private_dns")}
-    return PartialComponent(
-        c.Machine,
-        normalize_name(name),
-        fields,
-        where,
-        gaps,
-        {key: value for key, value in ids.items() if value},
-    )
+    return PartialComponent(c.Machine, normalize_name(name), fields, where, gaps, without_empty(ids))
 
 
 def _import_scaling_group(
@@ -197,16 +184,12 @@ def _import_scaling_group(
         return
     if count > _MAX_GROUP_SIZE:
         machines.left_out.append(f"{where}: {count} machines, of which only {_MAX_GROUP_SIZE} were imported")
+    region = resource.text("region") or resources.effective_region
     members = []
     for i in range(min(count, _MAX_GROUP_SIZE)):
         fields, gaps = _infer_role(resource, serves_api)
         gaps += (f"name: {where} creates {count} unnamed machines", *shared_gaps)
-        fields |= _assign_location(
-            resource.text("region") or resources.effective_region,
-            zones[i % len(zones)] if zones else "",
-            where,
-            machines,
-        )
+        fields |= _assign_location(region, zones[i % len(zones)] if zones else "", where, machines)
         if len(zones) > 1:
             gaps += ("zone: the group spans several zones; this machine's zone is assumed",)
         if kind and kind != _ANY_INSTANCE_TYPE:
@@ -223,15 +206,10 @@ def _import_scaling_group(
 
 def _find_launch_template(resources: Resources, resource: Resource) -> Resource | None:
     """Return the launch template, referenced directly or through a mixed instances policy."""
-    policy_templates = [
-        block
-        for policy_block in resource.blocks("mixed_instances_policy")
-        for block in as_mappings(policy_block.get("launch_template"))
-    ]
     ids = [block.get("id") for block in resource.blocks("launch_template")]
     ids += [
         specification.get("launch_template_id")
-        for block in policy_templates
+        for block in _list_policy_templates(resource)
         for specification in as_mappings(block.get("launch_template_specification"))
     ]
     by_id = next((template for template_id in ids if (template := resources.by_id(template_id))), None)
@@ -254,6 +232,11 @@ def _find_launch_template(resources: Resources, resource: Resource) -> Resource 
     return by_id or next(by_reference, None) or next(by_name, None) or next(iter(legacy), None)
 
 
+def _list_policy_templates(group: Resource) -> list[dict[str, Any]]:
+    policies = group.blocks("mixed_instances_policy")
+    return [block for policy in policies for block in as_mappings(policy.get("launch_template"))]
+
+
 def _template_disks(template: Resource | None) -> tuple[c.Disk, ...]:
     """Return the volumes of a launch template. The first is the system disk."""
     mappings = template.blocks("block_device_mappings") if template else []
@@ -266,17 +249,12 @@ def _template_disks(template: Resource | None) -> tuple[c.Disk, ...]:
 
 def _instance_type_overrides(resource: Resource) -> tuple[str, ...]:
     """Return the instance types in a group's mixed instances policy."""
-    policy_templates = [
-        block
-        for policy_block in resource.blocks("mixed_instances_policy")
-        for block in as_mappings(policy_block.get("launch_template"))
-    ]
-    overrides = [override for block in policy_templates for override in as_mappings(block.get("override"))]
-    return tuple(
-        dict.fromkeys(
-            as_string(override.get("instance_type")) or _ANY_INSTANCE_TYPE for override in overrides
-        )
+    types = (
+        as_string(override.get("instance_type")) or _ANY_INSTANCE_TYPE
+        for block in _list_policy_templates(resource)
+        for override in as_mappings(block.get("override"))
     )
+    return tuple(dict.fromkeys(types))
 
 
 def _infer_role(resource: Resource, serves_api: bool) -> tuple[dict[str, Any], tuple[str, ...]]:
@@ -285,38 +263,8 @@ def _infer_role(resource: Resource, serves_api: bool) -> tuple[dict[str, Any], t
         return {"role": "control-plane"}, ()
     if role := role_by_tags(resource.values):
         return {"role": role}, ()
-    return role_by_names(
-        resource.display_name,
-        resource.text("name"),
-        resource.text("name_prefix"),
-        resource.base.split(".")[-1],
-        resource.path,
-    )
-
-
-def _find_api_targets(resources: Resources) -> set[str]:
-    """Return the addresses of the load balancer targets for the Kubernetes and Talos API ports."""
-    addresses: set[str] = set()
-    for attachment in resources.find_by_type(
-        "aws_lb_target_group_attachment", "aws_alb_target_group_attachment"
-    ):
-        groups = resources.find_referenced(
-            attachment, "target_group_arn", "aws_lb_target_group", "aws_alb_target_group"
-        )
-        if {attachment.number("port"), *(group.number("port") for group in groups)} & _API_PORTS:
-            addresses |= {resource.address for resource in resources.find_referenced(attachment, "target_id")}
-    for resource in resources.find_by_type("aws_autoscaling_group"):
-        groups = resources.find_referenced(
-            resource, "target_group_arns", "aws_lb_target_group", "aws_alb_target_group"
-        )
-        if {group.number("port") for group in groups} & _API_PORTS:
-            addresses.add(resource.address)
-    for resource in resources.find_by_type("aws_elb"):
-        if {
-            as_number(listener.get("instance_port")) for listener in resource.blocks("listener")
-        } & _API_PORTS:
-            addresses |= {instance.address for instance in find_classic_targets(resources, resource)}
-    return addresses
+    names = (resource.display_name, resource.text("name"), resource.text("name_prefix"))
+    return role_by_names(*names, resource.label, resource.path)
 
 
 def _assume_zone_letter(resources: Resources, subnet: Resource) -> str:
@@ -337,12 +285,12 @@ def _assign_location(region: str, zone: str, where: str, machines: ImportedMachi
 
 
 def _iter_sites_and_zones(
-    resources: Resources, machines: ImportedMachines, machine_parts: list[PartialComponent], file: str
+    resources: Resources, machines: ImportedMachines, file: str
 ) -> Iterator[PartialComponent]:
     """Yield sites with their VPC's CIDR, and zones with their subnet's CIDR if only one subnet is used."""
     used_subnets = [
         subnet
-        for resource in resources.find_by_type(*INSTANCE_RESOURCE_TYPES, "aws_autoscaling_group")
+        for resource in resources.find_by_type(*MACHINE_RESOURCE_TYPES)
         if resource.address in machines.parts
         for key in ("subnet_id", "vpc_zone_identifier")
         for subnet in resources.find_referenced(resource, key, "aws_subnet", "aws_default_subnet")
@@ -382,14 +330,11 @@ def _iter_disks(resources: Resources, resource: Resource) -> Iterator[c.Disk]:
         yield from _parse_ebs_volume(block, str(block.get("device_name")), False)
     for attachment in resources.find_referrers(resource, "instance_id", "aws_volume_attachment"):
         name = attachment.text("device_name")
-        for volume in (
-            resources.find_referenced(attachment, "volume_id", "aws_ebs_volume")
-            if name not in inline_devices
-            else ()
-        ):
-            yield from _parse_ebs_volume(
-                {**volume.values, "volume_size": volume.values.get("size")}, name, False
-            )
+        if name not in inline_devices:
+            for volume in resources.find_referenced(attachment, "volume_id", "aws_ebs_volume"):
+                yield from _parse_ebs_volume(
+                    {**volume.values, "volume_size": volume.values.get("size")}, name, False
+                )
 
 
 def _parse_ebs_volume(block: Any, device: str, system: bool) -> Iterator[c.Disk]:

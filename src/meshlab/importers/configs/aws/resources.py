@@ -10,6 +10,7 @@ from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_number, as
 
 INSTANCE_RESOURCE_TYPES = ("aws_instance", "aws_spot_instance_request")
 """Resource types that create one machine each."""
+MACHINE_RESOURCE_TYPES = (*INSTANCE_RESOURCE_TYPES, "aws_autoscaling_group")
 RESOURCE_INDEX_PREFIXES = ("count.", "each.")
 """Prefixes of a reference to a resource's own index."""
 MODULE_INDEX_PREFIX = "index of "
@@ -19,6 +20,13 @@ _ADDRESS_SEGMENT_PATTERN = re.compile(r'(?:^|\.)(?:module|data|aws_\w+)\.([\w-]+
 _LOCAL_REFERENCE_PATTERN = re.compile(r"(?:module\.[\w-]+\.)*(local\.[\w-]+)")
 _GENERIC_NAMES = {"this", "main", "default"}
 _INSTANCE_KEY_PATTERN = re.compile(r"\[\"?([^\]\"]*)\"?\]$")
+
+
+def format_index(key: Any) -> str:
+    """Return the end of an instance's address: ``[0]``, ``["blue"]`` or nothing."""
+    if key is None:
+        return ""
+    return f'["{key}"]' if isinstance(key, str) else f"[{key}]"
 
 
 @dataclass(frozen=True)
@@ -53,6 +61,16 @@ class Resource:
         return _INSTANCE_KEY_PATTERN.sub("", self.address)
 
     @property
+    def label(self) -> str:
+        """The name of the resource's block."""
+        return self.base.split(".")[-1]
+
+    @property
+    def short_address(self) -> str:
+        """The last part of the address, with its index: ``worker-0``."""
+        return "-".join(filter(None, (self.label, self.key)))
+
+    @property
     def path(self) -> str:
         """The address as a name, without generic parts: ``module.pool[1].aws_instance.this`` is ``pool-1``."""
         words = _ADDRESS_SEGMENT_PATTERN.findall(self.address)
@@ -62,10 +80,7 @@ class Resource:
     @property
     def display_name(self) -> str:
         """The ``meshlab:machine`` tag, the ``Name`` tag, or the last part of the address."""
-        tag = self.tags.get("meshlab:machine") or self.tags.get("Name")
-        if isinstance(tag, str) and tag:
-            return tag
-        return "-".join(filter(None, (self.base.split(".")[-1], self.key)))
+        return as_string(self.tags.get("meshlab:machine") or self.tags.get("Name")) or self.short_address
 
     @property
     def tags(self) -> Mapping[str, Any]:

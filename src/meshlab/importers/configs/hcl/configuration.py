@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.base.parsing import coercion
-from meshlab.importers.configs.aws.resources import Resource
+from meshlab.importers.configs.aws.resources import Resource, format_index
 from meshlab.importers.configs.hcl.functions import PLAIN_TYPES, convert_to_type
 from meshlab.importers.configs.hcl.syntax import FUNCTIONS, Attribute, Block, Body, Scope, iteration_pairs
 from meshlab.importers.configs.hcl.templates import Functions
@@ -172,7 +172,7 @@ class _Module:
         for labels, block in self.resources.items():
             for key, instance in self._get_instances(labels):
                 if len(self.evaluation.resources) < _MAX_RESOURCES:
-                    address = f"{self.prefix}{'.'.join(labels)}{_format_index(key)}"
+                    address = f"{self.prefix}{'.'.join(labels)}{format_index(key)}"
                     names = (*block.body.attributes, *(b.kind for b in _effective_blocks(block.body)), *_IDS)
                     values = {
                         name: instance[name] for name in dict.fromkeys(names) if name not in _META_ARGUMENTS
@@ -293,15 +293,9 @@ class _Module:
             self.instances[labels] = []  # breaks the cycle if the count refers to this resource
             block = self.resources[labels]
             address = f"{self.prefix}{'.'.join(labels)}"
+            evaluate = partial(_evaluate_resource_attribute, block.body)
             self.instances[labels] = [
-                (
-                    key,
-                    Lazy(
-                        partial(
-                            _evaluate_resource_attribute, block.body, scope, f"{address}{_format_index(key)}"
-                        )
-                    ),
-                )
+                (key, Lazy(partial(evaluate, scope, address + format_index(key))))
                 for key, scope in self._expand_block(block, address)
             ]
         return self.instances[labels]
@@ -314,11 +308,8 @@ class _Module:
         block = self.calls[name]
         source = coercion.as_string(self._evaluate_attribute(block.body.attributes.get("source"), ""))
         module_key = ".".join(_MODULE_CALL_PATTERN.findall(f"{self.prefix}module.{name}"))
-        loaded = (
-            self.modules(self.folder, source, module_key)
-            if module_key.count(".") < _MAX_MODULE_DEPTH
-            else None
-        )
+        is_too_deep = module_key.count(".") >= _MAX_MODULE_DEPTH
+        loaded = None if is_too_deep else self.modules(self.folder, source, module_key)
         if not loaded:
             self.evaluation.record_missing(
                 Unknown(f"module {name} ({source or 'no source'})"), "all that it makes"
@@ -332,7 +323,7 @@ class _Module:
                 for argument, item in block.body.attributes.items()
                 if argument not in _META_ARGUMENTS
             }
-            prefix = f"{self.prefix}module.{name}{_format_index(key)}."
+            prefix = f"{self.prefix}module.{name}{format_index(key)}."
             module = _Module(body, inputs, prefix, folder, regions, self.evaluation, self.modules)
             module.entry = _get_for_each_entry(scope)
             self.children[name].append((key, module))
@@ -355,15 +346,8 @@ class _Module:
             instances = first_unknown([enabled]) or instances * enabled
         if isinstance(instances, Unknown):
             self.evaluation.unknown_counts[address] = instances.reason
-            instances = [
-                (
-                    None,
-                    {
-                        "count": {"index": 0},
-                        "each": dict.fromkeys(("key", "value"), Unknown(instances.reason)),
-                    },
-                )
-            ]
+            each = dict.fromkeys(("key", "value"), Unknown(instances.reason))
+            instances = [(None, {"count": {"index": 0}, "each": each})]
         return ((key, {**self.scope, **bindings}) for key, bindings in instances)
 
     # -- providers
@@ -413,14 +397,13 @@ def _partial_object(address: str, /, **known: Any) -> Lazy:
 def _exported_attribute(address: str, instance: Lazy, name: str) -> Any:
     """Return a referenced attribute, allowing for the provider to fill in nulls and extend blocks."""
     value = instance[name]
-    if isinstance(value, list) and any(isinstance(item, (dict, Unknown)) for item in value):
-        item = value[0] if len(value) == 1 else None
-        return (
-            [_partial_object(f"{address}.{name}", **item)]
-            if isinstance(item, dict)
-            else Unknown(f"{address}.{name}")
-        )
-    return Unknown(f"{address}.{name}") if value is None else value
+    path = f"{address}.{name}"
+    match value:
+        case [dict(block)]:
+            return [_partial_object(path, **block)]
+        case list() if any(isinstance(item, (dict, Unknown)) for item in value):
+            return Unknown(path)
+    return Unknown(path) if value is None else value
 
 
 def _evaluate_resource_attribute(body: Body, scope: Scope, address: str, name: str) -> Any:
@@ -433,11 +416,9 @@ def _evaluate_resource_attribute(body: Body, scope: Scope, address: str, name: s
         return _get_for_each_entry(scope)
     if name == "name" and "aws_launch_configuration." in address:  # its generated name is its ID
         name = "id"
-    return (
-        PlaceholderId(f"${{{address}.{name}}}")
-        if name in (*_IDS, "machine_configuration")
-        else Unknown(f"{address}.{name}")
-    )
+    if name in (*_IDS, "machine_configuration"):
+        return PlaceholderId(f"${{{address}.{name}}}")
+    return Unknown(f"{address}.{name}")
 
 
 def _get_for_each_entry(scope: Scope) -> dict[str, str]:
@@ -486,14 +467,5 @@ def _evaluate_blocks(body: Body, scope: Scope, kind: str) -> list[Any]:
 def _effective_blocks(body: Body) -> Iterator[Block]:
     """Yield the nested blocks, with each dynamic block under the type that it generates."""
     for block in body.blocks:
-        yield (
-            Block(block.labels[0], (), block.line, block.body)
-            if block.kind == "dynamic" and block.labels
-            else block
-        )
-
-
-def _format_index(key: Any) -> str:
-    if key is None:
-        return ""
-    return f'["{key}"]' if isinstance(key, str) else f"[{key}]"
+        is_dynamic = block.kind == "dynamic" and block.labels
+        yield Block(block.labels[0], (), block.line, block.body) if is_dynamic else block

@@ -56,14 +56,8 @@ def call(name: str, arguments: list[Any]) -> Any:
     try:
         signature, function = _FUNCTIONS[name]
         kinds = signature.ljust(len(arguments), signature[-1])
-        return limit_size(
-            function(
-                *(
-                    _ARGUMENT_CONVERTERS[kind](element)
-                    for kind, element in zip(kinds, arguments, strict=False)
-                )
-            )
-        )
+        converted = [_ARGUMENT_CONVERTERS[kind](value) for kind, value in zip(kinds, arguments, strict=False)]
+        return limit_size(function(*converted))
     except _UnknownArgument as error:
         return error.args[0]
     except KeyError, TypeError, ValueError, IndexError, ZeroDivisionError, OverflowError:

@@ -194,14 +194,18 @@ class _Parser:
             ("{", "}", self.parse_object),
         ):
             if self.accept(begin):
-                self.open_brackets += 1
-                result = read()
-                self.expect(end)
-                self.open_brackets -= 1
-                return result
+                return self.parse_bracketed(read, end)
         if name := self.take(_IDENTIFIER):
             return self.parse_identifier(name)
         raise self.syntax_error("a value")
+
+    def parse_bracketed(self, parse_content: Callable[[], Expression], end: str) -> Expression:
+        """Parse up to a closing bracket. Until then, a line break does not end the expression."""
+        self.open_brackets += 1
+        content = parse_content()
+        self.expect(end)
+        self.open_brackets -= 1
+        return content
 
     def parse_identifier(self, name: str) -> Expression:
         while self.text.startswith("::", self.position):  # provider::aws::arn_parse(…)
@@ -254,11 +258,7 @@ class _Parser:
             elif _ATTRIBUTE_ACCESS.match(self.text, self.position):
                 value = self.parse_attribute_access(value)
             elif self.accept("["):
-                self.open_brackets += 1
-                key = self.parse_expression()
-                self.expect("]")
-                self.open_brackets -= 1
-                value = _item(value, key)
+                value = _item(value, self.parse_bracketed(self.parse_expression, "]"))
             else:
                 return value
         raise InputError.single(self.file, "expressions are nested too deeply", "", self.line())
@@ -324,12 +324,8 @@ class _Parser:
                 if isinstance(is_included, Unknown):
                     return is_included
                 if is_included:
-                    result.append(
-                        (
-                            item_expression(loop_scope),
-                            value_expression(loop_scope) if value_expression else None,
-                        )
-                    )
+                    item = item_expression(loop_scope)
+                    result.append((item, value_expression(loop_scope) if value_expression else None))
             if not value_expression:
                 return _list([element for element, _ in result])
             return _group_by_key(result) if grouped else _map(result, unique_keys=True)

@@ -11,12 +11,13 @@ from meshlab.importers.configs.kubernetes.objects import (
     Index,
     UnresolvedVariableError,
     format_location,
+    get_labels,
     parse_count,
     report_malformed,
     require_resolved,
 )
 from meshlab.importers.configs.kubernetes.pod_spec import convert_selector
-from meshlab.importers.configs.normalize import normalize_labels, normalize_name
+from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.snapshot import Record
 from meshlab.model.constraints import DisruptionBudget, matches_selector
 from meshlab.model.platform.budgets import NOT_SCALABLE
@@ -55,11 +56,8 @@ def _apply_per_node_budgets(drafts: Sequence[WorkloadDraft]) -> None:
             budget = DisruptionBudget(max_unavailable=max(pods_by_node.values(), default=1), name=profile)
             for member in members:
                 member.fields["disruption_budget"] = budget
-                member.gaps = [
-                    gap
-                    for gap in member.gaps
-                    if not gap.startswith(("overlapping-budgets:", "budget-status:"))
-                ]
+                obsolete = ("overlapping-budgets:", "budget-status:")
+                member.gaps = [gap for gap in member.gaps if not gap.startswith(obsolete)]
 
 
 def _build_operator_budget(draft: WorkloadDraft) -> DisruptionBudget:
@@ -105,10 +103,8 @@ def _apply_budget(index: Index, record: Record, drafts: list[WorkloadDraft]) -> 
 
 def _selects_unscalable_pods(index: Index, record: Record, selector: str) -> bool:
     """The finished pod of a Job also counts, although it is not imported."""
-    return any(
-        matches_selector(selector, dict(normalize_labels(pod.labels)))
-        for pod in index.unscalable_pods.get(record.namespace, ())
-    )
+    pods = index.unscalable_pods.get(record.namespace, ())
+    return any(matches_selector(selector, get_labels(pod)) for pod in pods)
 
 
 def _compare_with_status(
@@ -140,5 +136,4 @@ def _selects_one_role(selector: str, draft: WorkloadDraft) -> bool:
     """Return whether a budget covers only the primary, or only the replicas, of a database with an operator."""
     if not (draft.software and draft.software.operator):
         return False
-    pod_labels = (dict(normalize_labels(pod.get("metadata", "labels"))) for pod in draft.group.pods)
-    return {matches_selector(selector, labels) for labels in pod_labels} == {True, False}
+    return {matches_selector(selector, get_labels(pod)) for pod in draft.group.pods} == {True, False}

@@ -11,7 +11,7 @@ from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.parsing.coercion import as_mappings, as_number, as_string, as_strings, dig
 from meshlab.importers.configs.kubernetes.controllers import PodSet
 from meshlab.importers.configs.kubernetes.nodes import is_not_ready
-from meshlab.importers.configs.kubernetes.objects import Index, has_name
+from meshlab.importers.configs.kubernetes.objects import Index, get_claim, has_name
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.snapshot import Detail, Outcome, Record, Snapshot
 from meshlab.importers.snapshot.kinds import WORKLOAD_KINDS
@@ -126,13 +126,7 @@ def _missing_pods(groups: list[PodSet]) -> Iterator[str]:
 
 def _unread_volumes(index: Index, pods: list[Record]) -> Iterator[str]:
     """A volume decides where its pod can move, and only a claim or a PersistentVolume describes it."""
-    claims_with_volume = {
-        (
-            as_string(volume.get("spec", "claimRef", "namespace")),
-            as_string(volume.get("spec", "claimRef", "name")),
-        )
-        for volume in index.get_records("PersistentVolume")
-    }
+    claims_with_volume = set(map(get_claim, index.get_records("PersistentVolume")))
     unread_claims = set()
     for pod in pods:
         for volume in as_mappings(pod.get("spec", "volumes")):

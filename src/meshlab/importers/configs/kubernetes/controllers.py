@@ -70,12 +70,8 @@ class PodSet:
     @property
     def is_between_runs(self) -> bool:
         """Whether it is a CronJob of a running cluster that has no active Job."""
-        return (
-            self.kind == "CronJob"
-            and not self.pods
-            and self.source.live
-            and not self.source.status.get("active")
-        )
+        is_active = self.pods or self.source.status.get("active")
+        return self.kind == "CronJob" and self.source.live and not is_active
 
     @property
     def controller(self) -> Controller:
@@ -95,9 +91,7 @@ def pod_sets(index: Index) -> list[PodSet]:
         if is_being_replaced or pod.get("status", "phase") in ("Succeeded", "Failed"):
             finished[key] += 1
         elif not _skip_hook(pod, index):
-            if key not in sets_by_key:
-                sets_by_key[key] = PodSet(*key)
-            sets_by_key[key].pods.append(pod)
+            sets_by_key.setdefault(key, PodSet(*key)).pods.append(pod)
     if finished:
         index.notes.append(f"finished or terminating pods: {finished.total()}")
     keys_by_kind_and_name: dict[tuple[str, str], list[Key]] = {}
@@ -153,7 +147,7 @@ def _top_level_owner(key: Key, index: Index) -> Key:
 
 def _pod_owner(pod: Record, index: Index) -> Key:
     namespace = pod.namespace
-    suffix = f"-{as_string(pod.get('spec', 'nodeName'))}"
+    suffix = f"-{pod.node}"
     kind, _, name = pod.owner or pod.key
     must_infer_owner = pod.detail < Detail.DESCRIBED
     mirror = pod.get("metadata", "annotations", "kubernetes.io/config.mirror")
@@ -191,12 +185,10 @@ def _extract_controller_spec(record: Record) -> tuple[Key, dict[str, Any]]:
     spec = as_mapping(record.get("spec"))
     if record.kind in ("Job", "CronJob"):
         job = as_mapping(dig(spec, "jobTemplate", "spec")) or spec
-        parallelism = job.get("parallelism")
-        completions = job.get("completions")
-        has_both_counts = isinstance(parallelism, int) and isinstance(completions, int)
-        return record.key, job | {
-            "replicas": min(job["parallelism"], job["completions"]) if has_both_counts else parallelism
-        }
+        replicas, completions = job.get("parallelism"), job.get("completions")
+        if isinstance(replicas, int) and isinstance(completions, int):
+            replicas = min(replicas, completions)
+        return record.key, job | {"replicas": replicas}
     if record.kind == "Cluster":
         return record.key, _build_cloudnative_pg_spec(record.name, spec)
     if record.kind == "Pooler":
@@ -205,16 +197,11 @@ def _extract_controller_spec(record: Record) -> tuple[Key, dict[str, Any]]:
             "metadata": dig(spec, "template", "metadata"),
             "spec": pod | {"containers": pod.get("containers") or [{}]},
         }
-        return ("Deployment", record.namespace, record.name), {
-            "replicas": spec.get("instances"),
-            "template": template,
-        }
+        key = ("Deployment", record.namespace, record.name)
+        return key, {"replicas": spec.get("instances"), "template": template}
     if record.kind in ("Prometheus", "Alertmanager"):
-        return (
-            "StatefulSet",
-            record.namespace,
-            f"{record.kind.lower()}-{record.name}",
-        ), _build_monitoring_spec(record, spec)
+        key = ("StatefulSet", record.namespace, f"{record.kind.lower()}-{record.name}")
+        return key, _build_monitoring_spec(record, spec)
     return record.key, spec
 
 

@@ -6,7 +6,6 @@ Patches and charts are not rendered. A kustomization that uses them is reported 
 import os
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -63,7 +62,7 @@ def resolve_tree(records: Sequence[Record]) -> dict[Record, Record | None]:
     by_folder = _folder_namespaces(namespaced_records.values())
     for original, record in namespaced_records.items():
         if _lacks_namespace(record) and (namespace := by_folder.get(_absolute_path(record.file).parent)):
-            namespaced_records[original] = _in_namespace(record, namespace)
+            namespaced_records[original] = record.with_namespace(namespace)
     return {record: namespaced_records.get(record) for record in records}
 
 
@@ -88,10 +87,8 @@ class _GitOpsTree:
                 inclusion = _Inclusion(
                     None, as_string(record.get("spec", "destination", "namespace")), overrides=False
                 )
-                for source in (
-                    as_mapping(record.get("spec", "source")),
-                    *as_mappings(record.get("spec", "sources")),
-                ):
+                sources = as_mappings(record.get("spec", "sources"))
+                for source in (as_mapping(record.get("spec", "source")), *sources):
                     self._add_folder(record, as_string(source.get("path")), inclusion)
 
     def _add_kustomization(self, record: Record) -> None:
@@ -142,13 +139,10 @@ class _GitOpsTree:
             if len(inclusions) != 1:
                 break
             path, target_namespace, overrides = inclusions[0]
-            if (
-                target_namespace
-                and target_namespace == normalize_name(target_namespace)
-                and (overrides or not namespace)
-            ):
+            is_valid = target_namespace and target_namespace == normalize_name(target_namespace)
+            if is_valid and (overrides or not namespace):
                 namespace = target_namespace
-        return _in_namespace(record, namespace) if namespace else record
+        return record.with_namespace(namespace) if namespace else record
 
     def _included_by(self, path: Path) -> list[_Inclusion]:
         """Flux and Argo CD also apply the files of a folder that has no kustomization."""
@@ -184,11 +178,6 @@ def _folder_namespaces(records: Iterable[Record]) -> dict[Path, str]:
 def _lacks_namespace(record: Record) -> bool:
     """Return whether an object of a namespaced kind does not set its namespace."""
     return bool(record.namespace) and not record.get("metadata", "namespace")
-
-
-def _in_namespace(record: Record, namespace: str) -> Record:
-    metadata = {**as_mapping(record.get("metadata")), "namespace": namespace}
-    return replace(record, data={**record.data, "metadata": metadata})
 
 
 def _absolute_path(path: str | Path) -> Path:

@@ -9,10 +9,15 @@ from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
     format_location,
+    get_labels,
     parse_quantity,
     report_malformed,
 )
-from meshlab.importers.configs.normalize import normalize_address, normalize_labels, normalize_name
+from meshlab.importers.configs.normalize import (
+    normalize_address,
+    normalize_name,
+    without_empty,
+)
 from meshlab.importers.configs.places import REGION, ZONE, place_by_labels
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.importers.snapshot import Detail, Record
@@ -86,10 +91,7 @@ def import_nodes(index: Index) -> PartialSpec:
 
 def node_labels(node: Record) -> dict[str, str]:
     """Return the labels of a node."""
-    return {
-        "kubernetes.io/hostname": normalize_name(node.name),
-        **dict(normalize_labels(node.get("metadata", "labels"))),
-    }
+    return {"kubernetes.io/hostname": normalize_name(node.name), **get_labels(node)}
 
 
 def node_taints(node: Record) -> list[str]:
@@ -151,17 +153,12 @@ def _import_node(node: Record, implied_taints: set[str]) -> list[PartialComponen
         "hostname": next(iter(addresses.get("InternalDNS", addresses.get("Hostname", []))), ""),
         "address": next(iter(external_ips), ""),
     }
-    values = {key: value for key, value in fields.items() if value} | location | _resources(node)
+    values = without_empty(fields) | location | _resources(node)
     if (not_ready := is_not_ready(node)) is not None:
         values["not_ready"] = not_ready
     gaps = ("disks: Kubernetes reports only the size of the system partition",) if disk else ()
-    known_ids = {key: value for key, value in ids.items() if value}
-    return [
-        *places,
-        PartialComponent(
-            components.Machine, normalize_name(node.name), values, format_location(node), gaps, known_ids
-        ),
-    ]
+    name, where = normalize_name(node.name), format_location(node)
+    return [*places, PartialComponent(components.Machine, name, values, where, gaps, without_empty(ids))]
 
 
 def _resources(node: Record) -> dict[str, Any]:

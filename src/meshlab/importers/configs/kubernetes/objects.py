@@ -10,7 +10,7 @@ from typing import Any
 from meshlab.base import units
 from meshlab.base.errors import InputError
 from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, dig
-from meshlab.importers.configs.normalize import normalize_name
+from meshlab.importers.configs.normalize import normalize_labels, normalize_name
 from meshlab.importers.snapshot import Detail, Record, Snapshot
 from meshlab.importers.snapshot.records import Key
 
@@ -89,6 +89,17 @@ def _in_import_order(records: Iterable[Record]) -> list[Record]:
 def has_name(record: Record) -> bool:
     """Return whether a component can be named after an object."""
     return bool(_ALPHANUMERIC.search(record.name))
+
+
+def get_labels(record: Record) -> dict[str, str]:
+    """Return the valid labels of an object, as text."""
+    return dict(normalize_labels(record.labels))
+
+
+def get_claim(volume: Record) -> tuple[str, str]:
+    """Return the namespace and name of the claim that a PersistentVolume is bound to."""
+    claim = as_mapping(volume.get("spec", "claimRef"))
+    return as_string(claim.get("namespace")), as_string(claim.get("name"))
 
 
 def format_location(record: Record) -> str:

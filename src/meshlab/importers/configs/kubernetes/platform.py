@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from meshlab.base.parsing.coercion import as_string
 from meshlab.importers.configs.kubernetes.drafts import WorkloadDraft
+from meshlab.importers.configs.kubernetes.objects import get_labels
 from meshlab.importers.configs.normalize import normalize_labels, normalize_name
 from meshlab.importers.snapshot.services import uses_cluster_dns
 from meshlab.model.components import Application
@@ -26,11 +26,8 @@ def apply_software(drafts: Sequence[WorkloadDraft], registry: ProfileRegistry) -
         draft.software = software
         if draft.group.controller not in ("daemonset", "static") and not uses_cluster_dns(draft.spec):
             draft.fields["cluster_dns"] = False
-        if (
-            software
-            and software.leader_selector
-            and (leader := _find_leader(draft, software.leader_selector))
-        ):
+        selector = software.leader_selector if software else ""
+        if selector and (leader := _find_leader(draft, selector)):
             draft.fields["leader"] = leader
     if software is None and _is_replicated_and_stateful(drafts):
         main.fields["software"] = UNKNOWN_STATEFUL
@@ -39,9 +36,8 @@ def apply_software(drafts: Sequence[WorkloadDraft], registry: ProfileRegistry) -
 
 def _find_leader(draft: WorkloadDraft, selector: str) -> str:
     for pod in draft.pods:
-        node = normalize_name(as_string(pod.get("spec", "nodeName")))
-        labels = dict(normalize_labels(pod.get("metadata", "labels")))
-        if node in draft.fields["machines"] and matches_selector(selector, labels):
+        node = normalize_name(pod.node)
+        if node in draft.fields["machines"] and matches_selector(selector, get_labels(pod)):
             return node
     return ""
 

@@ -10,6 +10,7 @@ from meshlab.importers.configs.kubernetes.objects import (
     parse_quantity,
     require_resolved,
 )
+from meshlab.importers.snapshot.revisions import iter_containers
 from meshlab.model.constraints import (
     TOPOLOGY_KEYS,
     Container,
@@ -78,11 +79,7 @@ def _get_requested_amounts(pod_or_container: Spec) -> dict[str, Any]:
 
 def requests(spec: Spec) -> dict[str, Any]:
     """Return the effective requests of one pod as workload fields; raise ValueError for an invalid quantity."""
-    for pod_or_container in (
-        spec,
-        *as_mappings(spec.get("containers")),
-        *as_mappings(spec.get("initContainers")),
-    ):
+    for pod_or_container in (spec, *iter_containers(spec)):
         for value in _get_requested_amounts(pod_or_container).values():
             parse_quantity(value)
     total = dict(pod_requests(spec))
@@ -234,11 +231,8 @@ def _host_ports(spec: Spec) -> Iterator[str]:
             if parse_count(number, 0):
                 address = require_resolved(as_string(port.get("hostIP")))
                 protocol = as_string(port.get("protocol")) or "TCP"
-                yield (
-                    f"{address}:{number}/{protocol}".lower()
-                    .removeprefix(":" * (not address))
-                    .removesuffix("/tcp")
-                )
+                endpoint = f"{address}:{number}" if address else number
+                yield f"{endpoint}/{protocol}".lower().removesuffix("/tcp")
 
 
 def _tolerations(spec: Spec) -> dict[str, Any]:

@@ -7,7 +7,7 @@ from meshlab.importers.configs.kubernetes.drafts import WorkloadDraft
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.snapshot import Record, Snapshot
 
-_UNMODELLED_OBSTACLE_PATTERN = re.compile(
+_UNMODELLED_BLOCKER_PATTERN = re.compile(
     r"persistent ?volume|volume node affinity|volume count|scheduling gates|resourceclaim", re.IGNORECASE
 )
 
@@ -32,18 +32,14 @@ def apply_readiness(snapshot: Snapshot, draft: WorkloadDraft) -> None:
             else:
                 not_ready.append(machine)
     owner = draft.group.owner
-    if (
-        owner
-        and str(owner.condition("ReplicaFailure").get("status")) == "True"
-        and snapshot.covers("Pod", owner.namespace)
-    ):
-        not_started += [""] * (
-            draft.fields["replicas"] - len(draft.pods)
-        )  # A quota or a webhook rejects them.
+    # A quota or a webhook rejects the missing pods.
+    is_rejected = owner and str(owner.condition("ReplicaFailure").get("status")) == "True"
+    if owner and is_rejected and snapshot.covers("Pod", owner.namespace):
+        not_started += [""] * (draft.fields["replicas"] - len(draft.pods))
     draft.fields |= {"not_ready": tuple(not_ready), "not_started": tuple(not_started)}
 
 
 def _waits_for_capacity(pod: Record) -> bool:
     """Return whether meshlab's scheduler can tell if a pod without a node will run, for example on an added node."""
     message = as_string(pod.condition("PodScheduled").get("message"))
-    return pod.health.reason == "Pending" and not _UNMODELLED_OBSTACLE_PATTERN.search(message)
+    return pod.health.reason == "Pending" and not _UNMODELLED_BLOCKER_PATTERN.search(message)

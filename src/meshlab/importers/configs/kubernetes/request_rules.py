@@ -47,7 +47,7 @@ def apply_request_rules(
             *_iter_quotas(index, draft),
             *(_iter_autoscaler_rules(scaler) if scaler else ()),
             *(RequestRule("keep", cause) for cause in _iter_reasons_to_keep(index, group, declared, running)),
-            *(RequestRule("no-patch", cause) for cause in _iter_patch_obstacles(group, declared)),
+            *(RequestRule("no-patch", cause) for cause in _iter_patch_blockers(group, declared)),
         ]
     except UnresolvedVariableError:
         rules = [RequestRule("keep", "a manifest uses a variable")]
@@ -177,10 +177,8 @@ def _iter_reasons_to_keep(
             yield f"a {kind} was not read in full; export it with `-o json`"
     for record in index.get_records("VerticalPodAutoscaler", group.namespace):
         target = tuple(record.get("spec", "targetRef", key) for key in ("kind", "name"))
-        if target == (group.kind, group.name) and record.get("spec", "updatePolicy", "updateMode") not in (
-            "Off",
-            False,
-        ):
+        is_off = record.get("spec", "updatePolicy", "updateMode") in ("Off", False)
+        if target == (group.kind, group.name) and not is_off:
             yield f"VerticalPodAutoscaler/{record.name} sets the requests"
     by_name = {container.name: container for container in declared if container.type != "pod"}
     for container in running:
@@ -193,7 +191,7 @@ def _iter_reasons_to_keep(
             yield "its pods have other requests or limits than its template"
 
 
-def _iter_patch_obstacles(group: PodSet, containers: tuple[Container, ...]) -> Iterator[str]:
+def _iter_patch_blockers(group: PodSet, containers: tuple[Container, ...]) -> Iterator[str]:
     detail = group.source.detail
     # A pod does not show which containers were injected, and a description does not show which are sidecars.
     if detail < Detail.DESCRIBED or (len(containers) != 1 and not (group.owner and detail == Detail.FULL)):

@@ -9,6 +9,7 @@ from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, as
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
     UnresolvedVariableError,
+    get_claim,
     parse_quantity,
 )
 from meshlab.importers.configs.kubernetes.pod_spec import convert_selector
@@ -19,6 +20,7 @@ from meshlab.model.platform.profiles import PlatformProfile, ProfileRegistry, ma
 from meshlab.model.profiles.deployment import PLACEHOLDER_SIZE
 
 _DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
+_DIRECTORY_TYPES = ("", "Directory", "DirectoryOrCreate")
 _EBS_TYPES = ("gp2", "gp3", "io1", "io2", "st1", "sc1")
 _DEFAULT_EBS_TYPES = {
     "ebs.csi.aws.com": "gp3",
@@ -50,10 +52,7 @@ class Storage:
         self.index = index
         self._registry = registry
         self._volumes_by_claim = {
-            (
-                as_string(entry.get("spec", "claimRef", "namespace")),
-                as_string(entry.get("spec", "claimRef", "name")),
-            ): entry
+            get_claim(entry): entry
             for entry in index.get_records("PersistentVolume")
             if entry.get("status", "phase") != "Released"
         }
@@ -87,23 +86,14 @@ class Storage:
             if claim := as_string(dig(volume, "persistentVolumeClaim", "claimName")):
                 record = self.index.find("PersistentVolumeClaim", namespace, claim)
                 template = unused_templates.pop(name, {})
-                yield self._resolve_claim(
-                    name,
-                    claim,
-                    record.data if record else template,
-                    self._volumes_by_claim.get((namespace, claim)),
-                )
+                bound_volume = self._volumes_by_claim.get((namespace, claim))
+                yield self._resolve_claim(name, claim, record.data if record else template, bound_volume)
             elif ephemeral := dig(volume, "ephemeral", "volumeClaimTemplate"):
-                ephemeral_volume = self._resolve_claim(name, "", ephemeral, None)
+                resolved = self._resolve_claim(name, "", ephemeral, None)
                 # The volume is deleted with its pod, so it never restricts where the replacement runs.
-                gap = f"ephemeral-volume: {ephemeral_volume.name} is not counted against any node's disks"
-                yield PodVolume(
-                    ephemeral_volume.name,
-                    "",
-                    ephemeral_volume.size,
-                    "network",
-                    gaps=(gap,) * (ephemeral_volume.type == "local"),
-                )
+                gap = f"ephemeral-volume: {resolved.name} is not counted against any node's disks"
+                gaps = (gap,) if resolved.type == "local" else ()
+                yield PodVolume(resolved.name, "", resolved.size, "network", gaps=gaps)
         for name, template in unused_templates.items():
             yield self._resolve_claim(name, "", template, None)
 
@@ -125,11 +115,8 @@ class Storage:
         except UnresolvedVariableError:
             gaps = [f"storage: volume {name} uses a variable that another tool substitutes"]
         explicit_class = source.get("storageClassName", dig(data, "spec", "storageClassName"))
-        class_name = (
-            self._default_class
-            if explicit_class is None and data and not volume
-            else as_string(explicit_class)
-        )
+        uses_default_class = explicit_class is None and data and not volume
+        class_name = self._default_class if uses_default_class else as_string(explicit_class)
         record = self.index.find("StorageClass", "", class_name)
         storage_class = record.data if record else {}
         driver = as_string(dig(source, "csi", "driver") or storage_class.get("provisioner"))
@@ -171,17 +158,9 @@ class Storage:
         ignored_paths = self._registry.profiles["host-path"].ignored_paths
         for volume in as_mappings(spec.get("volumes")):
             path = as_string(dig(volume, "hostPath", "path"))
-            is_directory = as_string(dig(volume, "hostPath", "type")) in (
-                "",
-                "Directory",
-                "DirectoryOrCreate",
-            )
-            if (
-                path
-                and is_directory
-                and volume.get("name") in writable_names
-                and not matches_any(ignored_paths, path)
-            ):
+            is_directory = as_string(dig(volume, "hostPath", "type")) in _DIRECTORY_TYPES
+            is_own_data = volume.get("name") in writable_names and not matches_any(ignored_paths, path)
+            if path and is_directory and is_own_data:
                 name = normalize_name(as_string(volume.get("name"))) or "data"
                 gap = f"host-path: volume {name} is assumed to hold data, which ties each pod to its node"
                 yield PodVolume(name, "", 0.0, "local", gaps=(gap,))

@@ -9,10 +9,11 @@ from meshlab.importers.configs.kubernetes.objects import (
     Index,
     UnresolvedVariableError,
     format_location,
+    get_labels,
     report_malformed,
 )
 from meshlab.importers.configs.kubernetes.pod_spec import convert_selector
-from meshlab.importers.configs.normalize import normalize_labels, normalize_name
+from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.snapshot import Record
 from meshlab.importers.snapshot.kinds import WEBHOOK_KINDS
 from meshlab.model.constraints import Webhook, matches_selector, parse_selector
@@ -78,32 +79,23 @@ def _apply_webhook(
         )
         return
     namespace_selector = convert_selector(entry.get("namespaceSelector"))
-    selected = [name for name in namespaces if matches_selector(namespace_selector, _get_labels(index, name))]
+    selected = [
+        name
+        for name in namespaces
+        if matches_selector(namespace_selector, _get_namespace_labels(index, name))
+    ]
     pod_selector = convert_selector(entry.get("objectSelector")).strip("*")
     gaps = []
-    has_labels = all(index.find("Namespace", "", name) for name in namespaces)
-    if not has_labels and any(
-        requirement.key != _NAME_LABEL for requirement in parse_selector(namespace_selector)
-    ):
-        by_name = [
-            requirement
-            for requirement in parse_selector(namespace_selector)
-            if requirement.key == _NAME_LABEL
-        ]
-        selected = [
-            name
-            for name in namespaces
-            if name in selected
-            or (
-                not index.find("Namespace", "", name) and all(r.matches({_NAME_LABEL: name}) for r in by_name)
-            )
-        ]
+    requirements = parse_selector(namespace_selector)
+    by_name = [requirement for requirement in requirements if requirement.key == _NAME_LABEL]
+    unread = [name for name in namespaces if not index.find("Namespace", "", name)]
+    if unread and len(by_name) < len(requirements):
+        assumed = [name for name in unread if all(one.matches({_NAME_LABEL: name}) for one in by_name)]
+        selected = sorted({*selected, *assumed})
         gaps.append("webhooks: the labels of the namespaces were not imported; assuming that they match")
     if entry.get("matchConditions"):
         gaps.append("webhooks: matchConditions are not evaluated; assuming that they match")
-    if matches_selector(
-        namespace_selector, {_NAME_LABEL: "-"}
-    ):  # It also covers namespaces that are added later.
+    if matches_selector(namespace_selector, {_NAME_LABEL: "-"}):  # It also covers future namespaces.
         skipped = tuple(normalize_name(name) for name in namespaces if name not in selected)
         webhook = Webhook(except_namespaces=skipped, selector=pod_selector)
     elif selected:
@@ -115,11 +107,9 @@ def _apply_webhook(
         draft.gaps += gaps
 
 
-def _get_labels(index: Index, namespace: str) -> dict[str, str]:
+def _get_namespace_labels(index: Index, namespace: str) -> dict[str, str]:
     record = index.find("Namespace", "", namespace)
-    return dict(normalize_labels(record.get("metadata", "labels") if record else None)) | {
-        _NAME_LABEL: namespace
-    }
+    return (get_labels(record) if record else {}) | {_NAME_LABEL: namespace}
 
 
 def _find_servers(

@@ -22,6 +22,7 @@ from meshlab.importers.configs.kubernetes.objects import (
     Index,
     UnresolvedVariableError,
     format_location,
+    get_labels,
     parse_count,
     report_malformed,
 )
@@ -48,6 +49,7 @@ _GENERATED_LABEL_PATTERN = re.compile(
     r"hash$|chart$|version$|managed-by$|generation$|uid$|pod-name$|pod-index$|^heritage$"
 )
 _DEFAULTS = Application(name="")
+_SELECTING_FIELDS = ("affinity", "anti_affinity", "spread", "webhooks")
 _PROFILE_SIZES = ("cores", "memory", "storage", "volume", "grace_period", "image")
 """Kept even at their defaults, so that they are not filled in from the reference cluster."""
 
@@ -64,17 +66,8 @@ def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponen
     apply_webhooks(index, drafts)
     names = list(_generate_unique_names(drafts))
     apply_dependencies(index, drafts, names)
-    terms = (
-        term
-        for draft in drafts
-        for key in ("affinity", "anti_affinity", "spread")
-        for term in draft.fields.get(key, ())
-    )
-    selector_keys = {requirement.key for term in terms for requirement in parse_selector(term.selector)}
-    webhooks = (webhook for draft in drafts for webhook in draft.fields.get("webhooks", ()))
-    selector_keys |= {
-        requirement.key for webhook in webhooks for requirement in parse_selector(webhook.selector)
-    }
+    rules = (rule for draft in drafts for key in _SELECTING_FIELDS for rule in draft.fields.get(key, ()))
+    selector_keys = {requirement.key for rule in rules for requirement in parse_selector(rule.selector)}
     components = []
     main_names: dict[int, str] = {}
     for draft, name in zip(drafts, names, strict=True):
@@ -95,11 +88,8 @@ def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponen
         }
         kind = Workload if "role" in fields else Application
         ids = {"controller": normalize_name(draft.group.name), "profile": draft.profile}
-        components.append(
-            PartialComponent(
-                kind, name, values, format_location(draft.group.source), tuple(dict.fromkeys(draft.gaps)), ids
-            )
-        )
+        where, gaps = format_location(draft.group.source), tuple(dict.fromkeys(draft.gaps))
+        components.append(PartialComponent(kind, name, values, where, gaps, ids))
     return components
 
 
@@ -155,23 +145,18 @@ class _Converter:
         else:
             drafts = self._split_by_requests(group)
         for draft in drafts:
-            machines = [
-                normalize_name(node) for pod in draft.pods if (node := as_string(pod.get("spec", "nodeName")))
-            ]
             draft.fields |= {
                 "controller": group.controller,
                 "namespace": normalize_name(group.namespace) or "default",
                 "replicas": len(draft.pods),
-                "machines": tuple(machines),
+                "machines": tuple(normalize_name(pod.node) for pod in draft.pods if pod.node),
             }
             _read_spec(draft, group.source.detail if from_template else draft.pods[0].detail)
         scaler = self.autoscalers.get((group.kind, group.namespace, group.name))
         self._apply_replica_count(drafts[0], scaler, from_template)
         if group.owner and group.pods and group.owner.detail == Detail.FULL and not group.owner.live:
-            running_pod = group.pods[0]
-            if running_pod.detail > Detail.TABLE and _size(template) != _size(
-                as_mapping(running_pod.get("spec"))
-            ):
+            pod = group.pods[0]
+            if pod.detail > Detail.TABLE and _size(template) != _size(pod.pod_spec):
                 chosen_source = "manifest" if from_template else "pods"
                 drafts[0].gaps.append(
                     f"conflict: the manifest and the pods have different requests; using the {chosen_source}"
@@ -217,8 +202,8 @@ class _Converter:
     def _split_by_requests(self, group: PodSet) -> list[WorkloadDraft]:
         by_size: dict[Any, WorkloadDraft] = {}
         for pod in sorted(group.pods, key=lambda pod: -pod.detail):
-            spec = as_mapping(pod.get("spec"))
-            labels = dict(normalize_labels(pod.get("metadata", "labels")))
+            spec = pod.pod_spec
+            labels = get_labels(pod)
             if pod.detail == Detail.DESCRIBED:
                 spec = self._with_reported_requests(spec, pod)
             elif not pod.live:
@@ -245,12 +230,8 @@ class _Converter:
         """Replicas follow each other and repeat their resources, so the last result is kept."""
         inputs = [spec.get("resources"), spec.get("overhead")]
         for key in ("containers", "initContainers"):
-            inputs.append(
-                [
-                    (container.get("resources"), container.get("restartPolicy"))
-                    for container in as_mappings(spec.get(key))
-                ]
-            )
+            containers = as_mappings(spec.get(key))
+            inputs.append([(entry.get("resources"), entry.get("restartPolicy")) for entry in containers])
         if inputs != self._last_size[0]:
             self._last_size = inputs, _size(spec)
         return self._last_size[1]
@@ -349,7 +330,7 @@ class _Converter:
     def _apply_volumes(self, draft: WorkloadDraft, from_template: bool) -> None:
         group = draft.group
         fields = draft.fields
-        specs = [draft.spec] if from_template else [as_mapping(pod.get("spec")) for pod in draft.pods]
+        specs = [draft.spec] if from_template else [pod.pod_spec for pod in draft.pods]
         by_name: dict[str, list[PodVolume]] = {}
         templates = self.storage.size_templates(
             group.name, group.namespace, group.spec.get("volumeClaimTemplates")
@@ -364,11 +345,8 @@ class _Converter:
         if fields.get("role") == "vault":
             if "audit" in volumes:
                 fields["audit_storage"] = volumes.pop("audit").size
-            if (
-                (interval_s := snapshot_interval(draft.spec))
-                and "snapshots" in volumes
-                and volumes["snapshots"].size
-            ):
+            interval_s = snapshot_interval(draft.spec)
+            if interval_s and "snapshots" in volumes and volumes["snapshots"].size:
                 fields |= {"snapshot_storage": volumes.pop("snapshots").size, "snapshot_every": interval_s}
         per_pod_volumes = [
             volume for volume in volumes.values() if (volume.size or "role" in fields) and not volume.shared
@@ -393,11 +371,8 @@ class _Converter:
             )
         is_single_claim = bool(largest.claim) and all(claim.claim == largest.claim for claim in claims)
         per_pod = len(claims) == 1 and not from_template and draft.group.controller == "statefulset"
-        shared = (
-            is_single_claim
-            and not per_pod
-            and (fields["replicas"] > 1 or draft.group.controller == "daemonset")
-        )
+        has_several_pods = fields["replicas"] > 1 or draft.group.controller == "daemonset"
+        shared = is_single_claim and has_several_pods and not per_pod
         if is_single_claim and key in self.counted_claims:
             size = 0.0
             shared = True
@@ -466,21 +441,15 @@ def _read_spec(draft: WorkloadDraft, detail: Detail) -> None:
     except UnresolvedVariableError:
         draft.gaps.append(f"affinity: {UNRESOLVED_REASON}; scheduling constraints were not imported")
     if detail < Detail.FULL:
-        missing = (
-            "affinity or topology spread"
-            if detail == Detail.DESCRIBED
-            else "scheduling constraints or volumes"
-        )
+        is_described = detail == Detail.DESCRIBED
+        missing = "affinity or topology spread" if is_described else "scheduling constraints or volumes"
         draft.gaps.append(
             f"affinity: no {missing} can be read from this kubectl output; export with `-o json`"
         )
     if detail < Detail.DESCRIBED and not draft.group.owner:
         draft.gaps.append("controller: inferred from the pod names")
-    if (
-        (name := as_string(draft.spec.get("priorityClassName")))
-        and draft.spec.get("priority") is None
-        and not draft.fields.get("priority")
-    ):
+    name = as_string(draft.spec.get("priorityClassName"))
+    if name and draft.spec.get("priority") is None and not draft.fields.get("priority"):
         draft.gaps.append(f"priority: PriorityClass {normalize_name(name)} was not imported; assuming 0")
     if not draft.pods and draft.group.source.kind in ("Prometheus", "Alertmanager"):
         draft.gaps.append("sidecars: containers and default requests that the operator adds are not counted")

@@ -15,10 +15,12 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from meshlab.base.parsing.coercion import as_number
-from meshlab.importers.configs.document import Document
+from meshlab.importers.configs.document import Document, Keys
 from meshlab.importers.configs.normalize import (
     normalize_address,
     normalize_cidr,
+    normalize_cidrs,
+    normalize_version,
     parse_interface_subnet,
     sanitize_url,
     to_host_url,
@@ -31,6 +33,7 @@ _PLATFORM = re.compile(r"/([a-z][a-z-]*?)-installer(?:-secureboot)?/")
 """The platform in an Image Factory installer name (siderolabs/image-factory, "Installer Images")."""
 _KEY_VALUE_PATTERN = re.compile(r"([^,=<:\s]+)[=<:]?([^,]*)")
 _CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
+SELECTED_DISK = "a disk matched by a selector"
 _IGNORED_PATHS = (
     r"(\w+\.)?(version|debug|persist|apiVersion|kind|name|\$patch)",
     r"machine\.(token|ca|acceptedCAs|certSANs|features|registries|env|files|logging|udev|nodeAnnotations)(\..*)?",
@@ -109,13 +112,16 @@ class TalosSettings:
         """Return a copy whose collections can be modified independently."""
         return replace(self, **{key: copy(value) for key, value in vars(self).items()})
 
+    def copy_for_role(self, role: str) -> TalosSettings:
+        """Return a copy of the cluster's settings for a node, without the notes that the cluster already has."""
+        return replace(self.copy(), role=role, left_out=[])
+
     def with_documents(self, documents: Iterable[Document]) -> TalosSettings:
         """Return a copy with the documents applied."""
         config = self.copy()
         for document in documents:
             if document.is_deletion():
-                if document.kind in _DELETE_HANDLERS:
-                    _DELETE_HANDLERS[document.kind](config, document)
+                _apply_deletion(config, document)
                 continue
             if document.kind in _DOCUMENT_READERS:
                 _DOCUMENT_READERS[document.kind](config, document)
@@ -143,10 +149,6 @@ class TalosSettings:
             config.versions.setdefault("cni", "none")  # flannel has a document of its own
         return config
 
-    def record_location(self, document: Document, *keys: str | int, **fields: Any) -> None:
-        """Record the source location of the cluster-wide fields named by the keyword arguments."""
-        self.places |= dict.fromkeys(fields, document.locate(*keys))
-
 
 def _read_machine_section(config: TalosSettings, document: Document) -> None:
     """The ``machine`` section of the v1alpha1 document."""
@@ -156,13 +158,11 @@ def _read_machine_section(config: TalosSettings, document: Document) -> None:
     config.hostname = document.text("machine", "network", "hostname") or config.hostname
     _read_image_version(config, document, "talos", "machine", "install", "image")
     _read_image_version(config, document, "kubernetes", "machine", "kubelet", "image")
-    _read_install_disk(config, document, "machine", "install", "disk")
+    read_install_disk(config, document, ("machine", "install", "disk"))
     if document.flag("machine", "install", "grubUseUKICmdline"):
         document.subdocument("machine", "install", "extraKernelArgs")  # Talos ignores them in this case
     document.keys("machine", "kubelet", "extraArgs")
-    if document.has("machine", "install", "diskSelector"):
-        document.subdocument("machine", "install", "diskSelector")
-        config.disk = "a disk matched by a selector", document.locate("machine", "install", "diskSelector")
+    read_disk_selector(config, document, ("machine", "install", "diskSelector"))
     for i in range(document.count("machine", "network", "interfaces")):
         read_interface(config, document, "machine", "network", "interfaces", i)
     node_subnets = document.texts("machine", "kubelet", "nodeIP", "validSubnets")
@@ -188,7 +188,7 @@ def _read_sysctls(config: TalosSettings, document: Document, *keys: str) -> None
 def _read_time_servers(config: TalosSettings, document: Document, *keys: str) -> None:
     if servers := document.texts(*keys):
         config.networks["time_servers"] = servers
-        config.record_location(document, *keys, time_servers=servers)
+        config.places["time_servers"] = document.locate(*keys)
 
 
 def read_interface(config: TalosSettings, document: Document, *keys: str | int) -> None:
@@ -217,8 +217,7 @@ def _read_cluster_section(config: TalosSettings, document: Document) -> None:
     """The ``cluster`` section of the v1alpha1 document."""
     config.name = document.text("cluster", "clusterName") or config.name
     _read_endpoint(config, document, "cluster", "controlPlane", "endpoint")
-    _read_cidr(config, document, "cluster", "network", "podSubnets", field_name="pods")
-    _read_cidr(config, document, "cluster", "network", "serviceSubnets", field_name="services")
+    _read_cidrs(config, document, "cluster", "network")
     if document.has("cluster", "network", "cni"):
         read_cni(config, document, "cluster", "network", "cni")
     manifests = range(document.count("cluster", "inlineManifests"))
@@ -236,11 +235,11 @@ def _read_cluster_section(config: TalosSettings, document: Document) -> None:
         text = document.text("cluster", "etcd", "extraArgs", key)
         if text.isdecimal():
             config.etcd[name] = int(text) * unit
-            config.record_location(document, "cluster", "etcd", "extraArgs", key, etcd=text)
+            config.places["etcd"] = document.locate("cluster", "etcd", "extraArgs", key)
     subnets = document.texts("cluster", "etcd", "advertisedSubnets") or document.texts(
         "cluster", "etcd", "subnet"
     )
-    if ranges := tuple(text for text in map(normalize_cidr, subnets) if text):
+    if ranges := normalize_cidrs(subnets):
         _update_settings(config, document, "cluster", "etcd", advertised_subnets=ranges)
     config.left_out += [
         f"{document.locate('cluster', 'etcd')}: cluster.etcd.advertisedSubnets: excluded subnets"
@@ -263,7 +262,7 @@ def read_cni(config: TalosSettings, document: Document, *keys: str) -> None:
     if plugin:
         urls = " ".join(document.texts(*keys, "urls"))
         config.versions["cni"] = _detect_cni(urls, plugin)
-        config.record_location(document, *keys, cni=plugin)
+        config.places["cni"] = document.locate(*keys)
     if document.flag(*keys, "flannel", "kubeNetworkPoliciesEnabled"):
         config.versions["flannel_policies"] = True
 
@@ -277,7 +276,7 @@ def _read_kubespan(config: TalosSettings, document: Document, *keys: str) -> Non
     enabled = document.flag(*keys, "enabled")
     if enabled is not None:
         config.kubespan = enabled
-        config.record_location(document, *keys, overlay=enabled)
+        config.places["overlay"] = document.locate(*keys)
     for key, name in (
         ("advertiseKubernetesNetworks", "advertise_kubernetes_networks"),
         ("allowDownPeerBypass", "allow_down_peer_bypass"),
@@ -377,8 +376,7 @@ def read_node_labels(config: TalosSettings, document: Document, *keys: str | int
 
 
 def _read_kube_network(config: TalosSettings, document: Document) -> None:
-    _read_cidr(config, document, "podSubnets", field_name="pods")
-    _read_cidr(config, document, "serviceSubnets", field_name="services")
+    _read_cidrs(config, document)
     config.apart = True
 
 
@@ -402,7 +400,7 @@ def _read_flannel(config: TalosSettings, document: Document) -> None:
 
 def _read_unattended_install(config: TalosSettings, document: Document) -> None:
     _read_image_version(config, document, "talos", "installer", "image")
-    config.disk = "a disk matched by a selector", document.locate("provisioning")
+    config.disk = SELECTED_DISK, document.locate("provisioning")
 
 
 def read_volume(config: TalosSettings, document: Document) -> None:
@@ -441,21 +439,20 @@ def _read_default_action(config: TalosSettings, document: Document) -> None:
 def firewall_rules(document: Document, *keys: str | int) -> Iterable[FirewallRule]:
     """Yield the ingress rules of a NetworkRuleConfig. The model cannot represent `except` subnets."""
     protocol: Any = document.text(*keys, "portSelector", "protocol")
-    sources = []
-    for i in range(document.count(*keys, "ingress")):
-        sources.append(normalize_cidr(document.text(*keys, "ingress", i, "subnet")))
+    ingress = range(document.count(*keys, "ingress"))
+    sources = normalize_cidrs(document.text(*keys, "ingress", i, "subnet") for i in ingress)
     if protocol not in ("tcp", "udp"):
         return
     for text in document.texts(*keys, "portSelector", "ports"):
         first, _, last = text.partition("-")
         ports = int(as_number(first)), int(as_number(last or first))
-        if 0 < ports[0] <= ports[1] < 65536 and any(sources):
-            yield FirewallRule(protocol, ports, tuple(filter(None, sources)), document.text(*keys, "name"))
+        if 0 < ports[0] <= ports[1] < 65536 and sources:
+            yield FirewallRule(protocol, ports, sources, document.text(*keys, "name"))
 
 
 _DOCUMENT_READERS: dict[str, Callable[[TalosSettings, Document], None]] = {
     "HostnameConfig": _read_hostname,
-    "KubeSpanConfig": lambda config, document: _read_kubespan(config, document),
+    "KubeSpanConfig": _read_kubespan,
     "KubeSpanEndpointsConfig": _read_kubespan_endpoints,
     **dict.fromkeys(("LinkConfig", "VLANConfig", "BondConfig", "BridgeConfig"), _read_link),
     **dict.fromkeys(("Layer2VIPConfig", "HCloudVIPConfig"), _read_vip),
@@ -476,38 +473,23 @@ _DOCUMENT_READERS: dict[str, Callable[[TalosSettings, Document], None]] = {
 }
 
 
-def _delete_flannel(config: TalosSettings, document: Document) -> None:
-    config.versions["cni"] = "none"
-    config.record_location(document, "kind", cni="none")
-
-
-def _delete_kubespan(config: TalosSettings, document: Document) -> None:
-    config.kubespan = False
-    config.record_location(document, "kind", overlay=False)
-
-
-def _delete_hostname(config: TalosSettings, _: Document) -> None:
-    config.hostname = ""
-
-
-def _make_entry_deleter(field_: str) -> Callable[[TalosSettings, Document], None]:
-    """Return a handler that removes a document's entry from a mapping field."""
-
-    def delete_entry(config: TalosSettings, document: Document) -> None:
-        getattr(config, field_).pop(document.text("name"), None)
-
-    return delete_entry
-
-
-_DELETE_HANDLERS: dict[str, Callable[[TalosSettings, Document], None]] = {
-    "KubeFlannelCNIConfig": _delete_flannel,
-    "KubeSpanConfig": _delete_kubespan,
-    "HostnameConfig": _delete_hostname,
-    "Layer2VIPConfig": _make_entry_deleter("vips"),
-    "UserVolumeConfig": _make_entry_deleter("volumes"),
-    "NetworkRuleConfig": _make_entry_deleter("rules"),
-}
-"""Handlers for ``$patch: delete``, by document kind."""
+def _apply_deletion(config: TalosSettings, document: Document) -> None:
+    """Apply a document with ``$patch: delete``."""
+    match document.kind:
+        case "KubeFlannelCNIConfig":
+            config.versions["cni"] = "none"
+            config.places["cni"] = document.locate("kind")
+        case "KubeSpanConfig":
+            config.kubespan = False
+            config.places["overlay"] = document.locate("kind")
+        case "HostnameConfig":
+            config.hostname = ""
+        case "Layer2VIPConfig":
+            config.vips.pop(document.text("name"), None)
+        case "UserVolumeConfig":
+            config.volumes.pop(document.text("name"), None)
+        case "NetworkRuleConfig":
+            config.rules.pop(document.text("name"), None)
 
 
 def _read_image_version(config: TalosSettings, document: Document, software: str, *keys: str) -> None:
@@ -516,29 +498,53 @@ def _read_image_version(config: TalosSettings, document: Document, software: str
         config.platform = platform[1]
     if match := _IMAGE_VERSION_PATTERN.search(document.text(*keys)):
         config.versions[software] = f"v{match[1]}"
-        config.record_location(document, *keys, **{software: match[1]})
+        config.places[software] = document.locate(*keys)
 
 
-def _read_install_disk(config: TalosSettings, document: Document, *keys: str) -> None:
+def read_install_disk(config: TalosSettings, document: Document, keys: Keys) -> bool:
+    """Read the install disk, and return whether the document names one."""
     if disk := document.text(*keys):
         config.disk = disk, document.locate(*keys)
+    return bool(disk)
+
+
+def read_disk_selector(config: TalosSettings, document: Document, keys: Keys) -> None:
+    if document.has(*keys):
+        document.subdocument(*keys)
+        config.disk = SELECTED_DISK, document.locate(*keys)
+
+
+def read_cluster_settings(document: Document, endpoint_key: str) -> TalosSettings:
+    """Read the name, versions and endpoint, which talhelper and topf have at their top level."""
+    config = TalosSettings(name=document.text("clusterName"))
+    for software in ("talos", "kubernetes"):
+        if version := normalize_version(document.text(f"{software}Version")):
+            config.versions[software] = version
+            config.places[software] = document.locate(f"{software}Version")
+    _read_endpoint(config, document, endpoint_key)
+    return config
 
 
 def _read_endpoint(config: TalosSettings, document: Document, *keys: str) -> None:
     if url := sanitize_url(document.text(*keys)):
         config.networks["endpoint"] = url
-        config.record_location(document, *keys, endpoint=url)
+        config.places["endpoint"] = document.locate(*keys)
 
 
-def _read_cidr(config: TalosSettings, document: Document, *keys: str, field_name: str) -> None:
-    """Read the pod or service CIDR. The model cannot represent a second, dual-stack range."""
-    cidrs = [text for text in map(normalize_cidr, document.texts(*keys)) if text]
+def read_cidr(config: TalosSettings, document: Document, network: str, *keys: str) -> tuple[str, ...]:
+    """Read the CIDR of the pods or services, and return the further ones."""
+    cidrs = normalize_cidrs(document.texts(*keys))
     if cidrs:
-        config.networks[field_name] = cidrs[0]
-        config.record_location(document, *keys, **{field_name: cidrs[0]})
-        config.left_out += [
-            f"{document.locate(*keys)}: {field_name}: the second range, {text}" for text in cidrs[1:]
-        ]
+        config.networks[network] = cidrs[0]
+        config.places[network] = document.locate(*keys)
+    return cidrs[1:]
+
+
+def _read_cidrs(config: TalosSettings, document: Document, *section: str) -> None:
+    """The model cannot represent a second, dual-stack range."""
+    for network, key in (("pods", "podSubnets"), ("services", "serviceSubnets")):
+        for cidr in read_cidr(config, document, network, *section, key):
+            config.left_out.append(f"{document.locate(*section, key)}: {network}: the second range, {cidr}")
 
 
 def _read_cert_sans(config: TalosSettings, document: Document, *keys: str) -> None:
@@ -549,7 +555,7 @@ def _read_cert_sans(config: TalosSettings, document: Document, *keys: str) -> No
 
 def _update_settings(config: TalosSettings, document: Document, *keys: str, **fields: Any) -> None:
     config.settings |= fields
-    config.record_location(document, *keys, **fields)
+    config.places |= dict.fromkeys(fields, document.locate(*keys))
 
 
 def _read_discovery(config: TalosSettings, document: Document, *keys: str) -> None:

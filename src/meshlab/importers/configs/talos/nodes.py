@@ -1,15 +1,21 @@
 """Convert nodes and their Talos settings to a partial spec, which holds only the values that the files specify."""
 
 import ipaddress
+from collections import ChainMap
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from meshlab.base.units import parse_kubernetes_quantity
-from meshlab.importers.configs.normalize import normalize_labels, normalize_name
+from meshlab.importers.configs.normalize import (
+    normalize_cidr,
+    normalize_labels,
+    normalize_name,
+    without_empty,
+)
 from meshlab.importers.configs.places import PLATFORMS, place_by_labels
 from meshlab.importers.configs.talos.documents import TalosSettings
-from meshlab.importers.partial_spec import PartialComponent, PartialSpec
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec, merge_duplicates
 from meshlab.model import components as c
 from meshlab.model.constraints import EFFECTS
 from meshlab.model.scheduling.nodes import CONTROL_PLANE, get_reserved_amount
@@ -59,30 +65,24 @@ def build_partial_spec(
     kubespan_configs = [config for config in configs if config.kubespan]
     kubespan_known = any(config.kubespan is False or config.whole for config in configs)
     if kubespan_configs:
-        components.append(
-            PartialComponent(
-                c.Overlay, "kubespan", kubespan_configs[-1].overlay, kubespan_configs[-1].places["overlay"]
-            )
-        )
+        last = kubespan_configs[-1]
+        components.append(PartialComponent(c.Overlay, "kubespan", last.overlay, last.places["overlay"]))
     if endpoint := next((config.discovery for config in configs if config.discovery), ""):
         components.append(PartialComponent(c.Discovery, "discovery", {"endpoint": endpoint}))
     if omni := next((config.omni for config in configs if config.omni), ""):
         components.append(PartialComponent(c.Orchestrator, "omni", {"endpoint": omni}))
-    kubespan_disabled = kubespan_known and not kubespan_configs
+    absent = {c.Overlay, c.Discovery} if kubespan_known and not kubespan_configs else set()
+    locations = dict(ChainMap(*(config.places for config in configs)))
+    if nodes:
+        locations.setdefault("overlay", nodes[0].where)
     return PartialSpec(
-        tuple(
-            component
-            for component in components
-            if not (kubespan_disabled and component.kind in (c.Overlay, c.Discovery))
-        ),
+        tuple(component for component in components if component.kind not in absent),
         _merge_versions(configs),
-        _merge_first_wins(config.networks for config in configs),
-        _merge_first_wins(config.settings for config in configs),
-        frozenset({c.Overlay, c.Discovery}) if kubespan_disabled else frozenset(),
+        dict(ChainMap(*(config.networks for config in configs))),
+        dict(ChainMap(*(config.settings for config in configs))),
+        frozenset(absent),
         left_out=tuple(dict.fromkeys(line for config in configs for line in config.left_out)),
-        field_locations={"overlay": nodes[0].where, **_merge_first_wins(c.places for c in configs)}
-        if nodes
-        else shared.places,
+        field_locations=locations,
         name=normalize_name(next((config.name for config in configs if config.name), "")),
         ranges=tuple(dict.fromkeys(cidr for config in configs for cidr in config.ranges)),
         machine_configs=True,
@@ -91,18 +91,11 @@ def build_partial_spec(
 
 def _merge_versions(configs: Sequence[TalosSettings]) -> dict[str, Any]:
     """Merge the versions. ``cni: none`` yields to the CNI whose manifests a node's patches have."""
-    versions = _merge_first_wins(config.versions for config in configs)
+    versions = dict(ChainMap(*(config.versions for config in configs)))
     named = (cni for config in configs if (cni := config.versions.get("cni")) in ("cilium", "calico"))
     if versions.get("cni") in ("none", "other"):
         versions["cni"] = next(named, versions["cni"])
     return versions
-
-
-def _merge_first_wins(mappings: Any) -> dict[str, Any]:
-    merged: dict[str, Any] = {}
-    for mapping in mappings:
-        merged = {**mapping, **merged}
-    return merged
 
 
 def _build_machine(node: ConfiguredNode) -> list[PartialComponent]:
@@ -133,18 +126,9 @@ def _build_machine(node: ConfiguredNode) -> list[PartialComponent]:
             f"vip: {place} assigns virtual IP {address} to a worker; Talos allows this only on the control plane"
             for address, place in config.vips.items()
         ]
-    return [
-        *places,
-        PartialComponent(
-            c.Machine,
-            node.spec_name,
-            {**fields, **build_scheduling_fields(config), **placement, **node.extra_fields},
-            node.where,
-            tuple(gaps),
-            node.ids,
-            has_name,
-        ),
-    ]
+    fields |= {**build_scheduling_fields(config), **placement, **node.extra_fields}
+    machine = PartialComponent(c.Machine, node.spec_name, fields, node.where, tuple(gaps), node.ids, has_name)
+    return [*places, machine]
 
 
 def build_scheduling_fields(config: TalosSettings) -> dict[str, Any]:
@@ -176,7 +160,7 @@ def build_scheduling_fields(config: TalosSettings) -> dict[str, Any]:
         )
         eviction = amounts.get("eviction-hard.memory.available", _DEFAULT_EVICTION_BYTES)
         fields["reserved_memory"] = system_reserved + amounts.get("kube-reserved.memory", 0.0) + eviction
-    return {key: value for key, value in fields.items() if value}
+    return without_empty(fields)
 
 
 def _rank_addresses(config: TalosSettings) -> list[str]:
@@ -194,26 +178,26 @@ def _matches_valid_subnets(address: Any, ranges: Sequence[str]) -> bool:
     """Return whether `validSubnets` selects an address. A ``!`` prefix excludes a range."""
     is_selected = not ranges or all(text.startswith("!") for text in ranges)
     for text in ranges:
-        try:
-            if address in ipaddress.ip_network(text.removeprefix("!"), strict=False):
-                is_selected = not text.startswith("!")
-        except ValueError:
-            continue
+        cidr = normalize_cidr(text.removeprefix("!"))
+        if cidr and address in ipaddress.ip_network(cidr):
+            is_selected = not text.startswith("!")
     return is_selected
 
 
 def _build_vips(nodes: Sequence[ConfiguredNode]) -> list[PartialComponent]:
     """Return the control plane's virtual IPs. Talos rejects them on workers."""
-    components: dict[str, PartialComponent] = {}
-    for node in (node for node in nodes if node.config.role != "worker"):
-        for address, where in node.config.vips.items():
-            name = normalize_name(f"vip-{address}")
-            targets = (*(components[name].get("targets") if name in components else ()), node.spec_name)
-            fields = {"technology": "vip", "address": address, "targets": targets}
-            components[name] = PartialComponent(
-                c.LoadBalancer, name, fields, components[name].location if name in components else where
-            )
-    return list(components.values())
+    components = [
+        PartialComponent(
+            c.LoadBalancer,
+            normalize_name(f"vip-{address}"),
+            {"technology": "vip", "address": address, "targets": (node.spec_name,)},
+            where,
+        )
+        for node in nodes
+        if node.config.role != "worker"
+        for address, where in node.config.vips.items()
+    ]
+    return list(merge_duplicates(components))
 
 
 def _build_firewalls(nodes: Sequence[ConfiguredNode]) -> list[PartialComponent]:

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.base.errors import InputError
-from meshlab.base.parsing import YAML_LIMITS, YamlList, YamlMap, read_text
+from meshlab.base.parsing import YAML_LIMITS, YamlList, YamlMap, parse_yaml, read_text
 from meshlab.importers.configs.document import Document, parse_documents
 from meshlab.importers.configs.talos.documents import TalosSettings
 
@@ -117,8 +117,6 @@ class TalosPatchLoader:
 def _parse_patch(text: str, file: str, line_offset: int) -> Iterator[Document]:
     """Yield the documents of a patch, converting RFC 6902 operations to mappings."""
     if text.lstrip().startswith(("- op:", "- path:", "[")):
-        from meshlab.base.parsing import parse_yaml
-
         for operation in parse_yaml(text, file) or ():
             yield Document(_as_map(operation), Path(file).name, line_offset)
     else:

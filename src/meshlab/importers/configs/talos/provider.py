@@ -1,7 +1,8 @@
 """Import roles, versions, the endpoint and config patches from Terraform's siderolabs/talos provider."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
+from typing import NamedTuple
 
 from meshlab.importers.configs.aws.resources import Resource, Resources
 from meshlab.importers.configs.normalize import (
@@ -9,6 +10,7 @@ from meshlab.importers.configs.normalize import (
     normalize_name,
     normalize_version,
     sanitize_url,
+    without_empty,
 )
 from meshlab.importers.configs.roles import parse_role
 from meshlab.importers.configs.talos.documents import TalosSettings
@@ -18,8 +20,7 @@ from meshlab.importers.partial_spec import PartialComponent, PartialSpec, merge
 from meshlab.model.components import Machine, Site, Zone
 
 
-@dataclass(frozen=True)
-class _Target:
+class _Target(NamedTuple):
     """A configuration, the resource that generates or applies it, and the values that identify its machine."""
 
     config: TalosSettings
@@ -52,24 +53,14 @@ def with_talos(machines: PartialSpec, resources: Resources, file: str) -> Partia
             )
         if config:
             nodes.append(ConfiguredNode(config, component.location, component.name))
-    for target in targets:
-        resource = target.resource
-        if (
-            not resource.data
-            and resource.address not in matched
-            and len(matched) == len(machines.find_all(Machine))
-            and target.config.addresses
-        ):
-            name = "" if resource.key.isdecimal() or normalize_address(resource.key) else resource.key
-            fallback_name = f"{target.config.role or 'node'}-{len(nodes) + 1}"
+    for config, resource, _ in targets:
+        is_unmatched = not resource.data and resource.address not in matched
+        if is_unmatched and len(matched) == len(machines.find_all(Machine)) and config.addresses:
+            key = "" if resource.key.isdecimal() or normalize_address(resource.key) else resource.key
+            where = f"{file}: {resource.address}"
+            fallback_name = f"{config.role or 'node'}-{len(nodes) + 1}"
             nodes.append(
-                ConfiguredNode(
-                    target.config,
-                    f"{file}: {resource.address}",
-                    target.config.hostname or name,
-                    fallback_name,
-                    "no hostname is set",
-                )
+                ConfiguredNode(config, where, config.hostname or key, fallback_name, "no hostname is set")
             )
     cluster_settings = min(targets, key=lambda target: target.config.role != "control-plane").config.copy()
     talos = build_partial_spec(cluster_settings, nodes)
@@ -80,23 +71,14 @@ def with_talos(machines: PartialSpec, resources: Resources, file: str) -> Partia
             for component in talos.components
             if component.kind not in (Site, Zone)
         )
-        talos = replace(talos, components=tuple(components))
-        return merge(
-            [
-                replace(machines, components=(*machines.components, *talos.components)),
-                replace(talos, components=()),
-            ]
-        )
+        machines = replace(machines, components=(*machines.components, *components))
+        talos = replace(talos, components=())
     return merge([machines, talos])
 
 
 def _without_placement(component: PartialComponent, existing: PartialComponent | None) -> PartialComponent:
-    fields = {key: value for key, value in component.fields.items() if key not in ("site", "zone")}
-    return replace(
-        component,
-        fields=fields,
-        has_explicit_name=existing.has_explicit_name if existing else component.has_explicit_name,
-    )
+    has_explicit_name = (existing or component).has_explicit_name
+    return replace(component.without_fields("site", "zone"), has_explicit_name=has_explicit_name)
 
 
 def _machine_keys(component: PartialComponent, resource: Resource | None) -> list[str]:
@@ -132,13 +114,11 @@ def _iter_targets(resources: Resources, patches: TalosPatchLoader, file: str) ->
             role=parse_role(resource.text("machine_type")), name=resource.text("cluster_name")
         )
         # `talos_version` selects the configuration format, which may be older than the image.
-        talos = (
-            min(image_versions)
-            if len(image_versions) == 1
-            else normalize_version(resource.text("talos_version"))
-        )
+        talos = normalize_version(resource.text("talos_version"))
+        if len(image_versions) == 1:
+            (talos,) = image_versions
         versions = {"talos": talos, "kubernetes": normalize_version(resource.text("kubernetes_version"))}
-        config.versions = {key: value for key, value in versions.items() if value}
+        config.versions = without_empty(versions)
         if endpoint := sanitize_url(resource.text("cluster_endpoint")):
             config.networks["endpoint"] = endpoint
         config.places = dict.fromkeys((*config.versions, *config.networks), f"{file}: {resource.address}")

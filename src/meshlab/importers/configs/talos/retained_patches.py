@@ -5,7 +5,7 @@ takes the place of each secret setting, and a patch that may hold other secrets 
 """
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -13,6 +13,7 @@ from typing import Any
 from meshlab.base.errors import InputError
 from meshlab.base.masking.vocabulary import SECRET_NAMES
 from meshlab.base.parsing import YAML_LIMITS, parse_yaml_documents, read_text, strip_positions
+from meshlab.base.parsing.coercion import as_mapping, as_mappings
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.configs.talos.nodes import ConfiguredNode
 from meshlab.importers.configs.talos.private_patches import expands_secrets, may_contain_secrets
@@ -101,7 +102,7 @@ class PatchRetainer:
                     documents = _parse(str(value))
                 else:
                     is_documents = isinstance(value, list) and not any(
-                        "op" in item for item in _mappings(value)
+                        "op" in item for item in as_mappings(value)
                     )
                     documents = strip_positions(value if is_documents else [value])
             except InputError:  # The loader of the settings reports it.
@@ -118,7 +119,7 @@ class PatchRetainer:
             self._without_secrets(self._without_generated_keys(document, where), where, ())
             for item in self.substitute(list(documents))
             for document in (
-                self._convert_operations(item, where) if isinstance(item, list) else _mappings([item])
+                self._convert_operations(item, where) if isinstance(item, list) else as_mappings([item])
             )
         ]
         converted = [document for document in converted if document]
@@ -136,17 +137,15 @@ class PatchRetainer:
 
     def _convert_operations(self, operations: list[Any], where: str) -> Iterator[dict[str, Any]]:
         """Convert RFC 6902 operations, which Talos rejects for a config with several documents."""
-        for operation in _mappings(operations):
+        for operation in as_mappings(operations):
             pointer = str(operation.get("path"))
             keys = [key.replace("~1", "/").replace("~0", "~") for key in pointer.split("/") if key]
             value: Any = {"$patch": "delete"} if operation.get("op") == "remove" else operation.get("value")
             # A merge would append to a list that the operation replaces, and cannot address an item by its index.
             replaces_list = operation.get("op") == "replace" and isinstance(value, list)
-            is_supported = operation.get("op") in ("add", "replace", "remove") and keys[:1] in (
-                ["machine"],
-                ["cluster"],
-            )
-            if not is_supported or replaces_list or any(key.isdecimal() for key in keys):
+            is_supported = operation.get("op") in ("add", "replace", "remove")
+            has_section = keys[:1] in (["machine"], ["cluster"])
+            if not (is_supported and has_section) or replaces_list or any(key.isdecimal() for key in keys):
                 self.notes.append(
                     f"{where}: the operation on {pointer}; rewrite it as a strategic merge patch"
                 )
@@ -168,12 +167,9 @@ class PatchRetainer:
             return {key: self._without_secrets(child, where, (*path, key)) for key, child in value.items()}
         if isinstance(value, list):
             return [self._without_secrets(item, where, path) for item in value]
-        if (
-            not isinstance(value, str)
-            or not path
-            or value in ("", "true", "false")
-            or _VARIABLE_PATTERN.search(value)
-        ):
+        if not isinstance(value, str) or not path:
+            return value
+        if value in ("", "true", "false") or _VARIABLE_PATTERN.search(value):
             return value
         name, separator, _ = value.partition("=") if path[-1] == "environment" else (path[-1], "", "")
         is_secret = _SECRET_KEY_PATTERN.fullmatch(name) and not set(path) & set(_TAINT_LISTS)
@@ -194,10 +190,6 @@ class PatchRetainer:
 def _parse(text: str) -> list[Any]:
     documents = parse_yaml_documents(text, "", verbatim=True)
     return [strip_positions(document) for document in documents if document is not None]
-
-
-def _mappings(items: Sequence[Any]) -> list[dict[str, Any]]:
-    return [item for item in items if isinstance(item, dict)]
 
 
 def _build_patch(entry: str, scope: str, documents: Sequence[Any]) -> RetainedPatch:
@@ -269,21 +261,16 @@ def _with_patches(node: ConfiguredNode, entries: tuple[str, ...], documents: Seq
     config = node.config.copy()
     fields: dict[str, Any] = {"patches": entries} if entries else {}
     for document in documents:
-        machine = _get_mapping(document, "machine")
+        machine = as_mapping(document.get("machine"))
         for values, key in ((config.labels, "nodeLabels"), (config.sysctls, "sysctls")):
             # Use the text: the settings were read with `1.10` as a number.
-            written = _get_mapping(machine, key)
+            written = as_mapping(machine.get(key))
             values |= {
                 name: str(text)
                 for name, text in written.items()
                 if name in values and isinstance(text, str) and "${" not in text
             }
-        installer = _get_mapping(machine, "install") or _get_mapping(document, "installer")
+        installer = as_mapping(machine.get("install")) or as_mapping(document.get("installer"))
         if isinstance(image := installer.get("image"), str) and re.fullmatch(r"[\w./:@-]+", image):
             fields["installer_image"] = str(image)
     return replace(node, config=config, extra_fields={**node.extra_fields, **fields})
-
-
-def _get_mapping(value: Mapping[str, Any], key: str) -> Mapping[str, Any]:
-    child = value.get(key)
-    return child if isinstance(child, Mapping) else {}

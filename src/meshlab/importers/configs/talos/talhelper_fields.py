@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from meshlab.base.parsing.coercion import as_list
+from meshlab.base.parsing.coercion import as_list, as_mappings, as_string
 
 Document = dict[str, Any]
 
@@ -97,25 +97,22 @@ def convert_node_fields(node: Mapping[str, Any], folder: Path, *, resolver_docum
 
 def _convert_documents(node: Mapping[str, Any]) -> Iterator[Document]:
     for key, kind in _DOCUMENT_KINDS.items():
-        yield from (_build_document(kind, item) for item in as_list(node.get(key)) if isinstance(item, dict))
+        yield from (_build_document(kind, item) for item in as_mappings(node.get(key)))
     if isinstance(firewall := node.get("ingressFirewall"), dict):
         yield _build_document(
             "NetworkDefaultActionConfig", {"ingress": firewall.get("defaultAction") or "accept"}
         )
-        for rule in as_list(firewall.get("rules")):
-            if isinstance(rule, dict):
-                yield _build_document("NetworkRuleConfig", rule)
+        yield from (_build_document("NetworkRuleConfig", rule) for rule in as_mappings(firewall.get("rules")))
 
 
 def _resolve_includes(owner: Mapping[str, Any], key: str, content_key: str, folder: Path) -> list[Document]:
     """Return a list of files or manifests whose ``@FILE`` contents no longer depend on the talconfig's folder."""
     items = []
-    for original in as_list(owner.get(key)):
-        if isinstance(original, dict):
-            item = {name: value for name, value in original.items() if name != "skipEnvsubst"}
-            if isinstance(content := item.get(content_key), str) and content.startswith("@"):
-                item[content_key] = f"@{folder.resolve() / content[1:].strip()}"
-            items.append(item)
+    for original in as_mappings(owner.get(key)):
+        item = {name: value for name, value in original.items() if name != "skipEnvsubst"}
+        if (content := as_string(item.get(content_key))).startswith("@"):
+            item[content_key] = f"@{folder.resolve() / content[1:].strip()}"
+        items.append(item)
     return items
 
 

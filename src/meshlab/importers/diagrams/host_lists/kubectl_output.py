@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from meshlab.importers.configs.normalize import normalize_version
+from meshlab.importers.configs.normalize import normalize_version, without_empty
 from meshlab.importers.diagrams.label_fields import find_addresses
 from meshlab.importers.diagrams.names import Role, detect_role
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
@@ -28,15 +28,11 @@ def parse_pasted_nodes(prose: str, file: str) -> PartialSpec:
         )
         versions[normalize_version(row["version"])] = None
     first_version = next(filter(None, versions), "")
-    version_gap = (
-        f"kubernetes: the nodes run {', '.join(versions)}; using {first_version}" if len(versions) > 1 else ""
-    )
-    software = {"kubernetes": first_version} if first_version else {}
+    software = without_empty({"kubernetes": first_version})
+    gap = f"kubernetes: the nodes run {', '.join(versions)}; using {first_version}"
+    gaps = (gap,) if len(versions) > 1 else ()
     return PartialSpec(
-        tuple(machines.values()),
-        software,
-        field_locations=dict.fromkeys(software, file),
-        gaps=(version_gap,) if version_gap else (),
+        tuple(machines.values()), software, field_locations=dict.fromkeys(software, file), gaps=gaps
     )
 
 

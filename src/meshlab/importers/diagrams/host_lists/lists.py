@@ -10,9 +10,11 @@ from meshlab.importers.diagrams.names import (
     MachineNames,
     Role,
     detect_role,
+    expand_machines,
     parse_hostname,
     parse_machine_names,
     parse_unnumbered_name,
+    parse_word_as_name,
     primary_role,
 )
 from meshlab.importers.partial_spec import PartialComponent, merge_duplicates
@@ -81,14 +83,12 @@ def _parse_item(text: str, context: list[str], where: str) -> Iterator[PartialCo
     machine_fields = parse_machine_fields(text)
     machine_names = _parse_subject(subject, has_address="address" in machine_fields)
     if machine_names is None and _COUNT_PREFIX.match(subject):  # "5 servers (3 masters, 2 workers)"
-        for entry in filter(
-            None,
-            (_parse_subject(clause.strip(), has_address=False) for clause in _CLAUSE_SEPARATOR.split(text)),
-        ):
-            yield from (
-                PartialComponent(Machine, name, {"role": entry.role}, where, has_explicit_name=False)
-                for name in entry.names
-            )
+        for clause in _CLAUSE_SEPARATOR.split(text):
+            if entry := _parse_subject(clause.strip(), has_address=False):
+                yield from (
+                    PartialComponent(Machine, name, {"role": entry.role}, where, has_explicit_name=False)
+                    for name in entry.names
+                )
     nearest_context = next((entry for entry in context if entry), "")
     if machine_names is None or (
         _NON_CLUSTER_HEADING.search(f"{subject} {nearest_context}") and not machine_names.role
@@ -102,19 +102,13 @@ def _parse_item(text: str, context: list[str], where: str) -> Iterator[PartialCo
     if machine_names.count_unknown and len(addresses) > 1:  # "nodes: 10.0.0.7 10.0.0.8"
         stem = machine_names.names[0].removesuffix("s")
         for i, address in enumerate(addresses, 1):
-            fields = {"address": address, **({"role": role} if role else {})}
-            yield PartialComponent(Machine, f"{stem}-{i}", fields, where, has_explicit_name=False)
+            yield from expand_machines([f"{stem}-{i}"], role, {"address": address}, where, is_named=False)
         return
-    if len(machine_names.names) > 1 or len(addresses) > 1:
+    if len(addresses) > 1:
         machine_fields.pop("address", None)
-    for name in machine_names.names:
-        yield PartialComponent(
-            Machine,
-            name,
-            {**({"role": role} if role else {}), **machine_fields},
-            where,
-            has_explicit_name=not machine_names.from_count,
-        )
+    yield from expand_machines(
+        machine_names.names, role, machine_fields, where, is_named=not machine_names.from_count
+    )
 
 
 def _split_item(text: str) -> tuple[str, str]:
@@ -147,9 +141,6 @@ def _parse_subject(subject: str, *, has_address: bool) -> MachineNames | None:
         and (has_address or (unnumbered_name.role and not unnumbered_name.count_unknown))
     ):
         return unnumbered_name if has_address else replace(unnumbered_name, from_count=True)
-    word = (
-        re.fullmatch(r"[A-Za-z][\w.-]*", subject.split(" ")[0])
-        if has_address or parse_hostname(subject)
-        else None
-    )
-    return MachineNames((parse_hostname(word[0]) or word[0].lower(),), detect_role(word[0])) if word else None
+    word = subject.split(" ")[0]
+    name = parse_word_as_name(word) if has_address or parse_hostname(subject) else ""
+    return MachineNames((name,), detect_role(word)) if name else None

@@ -6,14 +6,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
+from meshlab.importers.configs.normalize import without_empty
 from meshlab.importers.diagrams.kinds import ETCD_HOST, describe_external_etcd
 from meshlab.importers.diagrams.label_fields import parse_machine_fields
 from meshlab.importers.diagrams.locations import parse_location
 from meshlab.importers.diagrams.names import (
     Role,
     detect_role,
-    parse_hostname,
+    expand_machines,
     parse_machine_names,
+    parse_word_as_name,
     primary_role,
     slug,
 )
@@ -65,22 +67,17 @@ def parse_host_tables(prose: str, file: str) -> tuple[PartialComponent, ...]:
                 columns["name"] = columns["role"]
             if "name" in columns and (role or columns.keys() & {"role", "address"}):
                 tables.append(assume_worker_roles(list(_parse_rows(lines, i + 1, columns, file, role))))
-    named_tables = [
-        table
-        for table in tables
-        if any(component.has_explicit_name and component.get("role") for component in table)
-    ]
-    selected = [
-        table
-        for table in tables
-        if table in named_tables
-        or not named_tables
-        or all(component.has_explicit_name for component in table)
-    ]
-    components = [component for table in selected for component in table]
-    return tuple(
-        {(component.kind, component.name): component for component in reversed(components)}.values()
-    )[::-1]
+    if any(map(_names_machines, tables)):
+        tables = [
+            table for table in tables if _names_machines(table) or all(row.has_explicit_name for row in table)
+        ]
+    components = [component for table in tables for component in table]
+    last_to_first = {(component.kind, component.name): component for component in reversed(components)}
+    return tuple(reversed(last_to_first.values()))
+
+
+def _names_machines(table: Sequence[PartialComponent]) -> bool:
+    return any(row.has_explicit_name and row.get("role") for row in table)
 
 
 def match_rows_to_diagram(
@@ -101,27 +98,22 @@ def match_rows_to_diagram(
         if row.kind is Site:
             components += [] if diagram_machines else [row]
             continue
-        matching_machine = next(
-            (component for component in diagram_machines if is_same_machine(component, row)), None
-        )
-        if matching_machine:
-            values = {key: value for key, value in row.fields.items() if key != "site"}
-            components.append(PartialComponent(Machine, matching_machine.name, values, row.location))
+        if drawn := next((machine for machine in diagram_machines if is_same_machine(machine, row)), None):
+            components.append(
+                PartialComponent(Machine, drawn.name, row.without_fields("site").fields, row.location)
+            )
         elif row.get("role") and not diagram_machines:
             components.append(row)
         elif row.get("role") in unnamed_roles:
-            values = {key: value for key, value in row.fields.items() if key != "site"}
-            components.append(replace(row, fields=values))
+            components.append(row.without_fields("site"))
         elif row.get("role"):
             left_out.append(f"{row.location}: {row.name} is in a table but not in any diagram")
         elif not diagram_machines:
             left_out.append(f"{row.location}: {row.name} is in a table or list, but its role is unclear")
+    gaps: tuple[str, ...] = ()
     etcd = [row for row in rows if not row.get("role") and ETCD_HOST.fullmatch(row.name)]
-    gaps = (
-        ()
-        if diagram_machines or not etcd
-        else (describe_external_etcd([row.name for row in etcd], etcd[0].location),)
-    )
+    if etcd and not diagram_machines:
+        gaps = (describe_external_etcd([row.name for row in etcd], etcd[0].location),)
     return PartialSpec(tuple(components), left_out=tuple(left_out), gaps=gaps)
 
 
@@ -146,11 +138,8 @@ def _split_cells(line: str) -> list[str]:
 def _find_heading(lines: Sequence[str]) -> str:
     """Return the heading or caption that ends these lines, if any."""
     previous_line = next((line.strip() for line in reversed(lines) if line.strip()), "")
-    return (
-        previous_line
-        if previous_line.startswith("#") or re.fullmatch(r"\*\*.+\*\*:?|.{1,60}:", previous_line)
-        else ""
-    )
+    is_heading = previous_line.startswith("#") or re.fullmatch(r"\*\*.+\*\*:?|.{1,60}:", previous_line)
+    return previous_line if is_heading else ""
 
 
 def _classify_columns(headers: Sequence[str]) -> dict[str, list[int]]:
@@ -178,16 +167,16 @@ def _detect_role_column(lines: Sequence[str], name: int) -> dict[str, list[int]]
 
 def assume_worker_roles(rows: list[PartialComponent]) -> list[PartialComponent]:
     """Make generic nodes without a role workers, if the rows include a control-plane node."""
-    has_control_plane = any(row.get("role") == "control-plane" for row in rows)
+    if not any(row.get("role") == "control-plane" for row in rows):
+        return rows
     return [
-        replace(row, fields={**row.fields, "role": "worker"})
-        if has_control_plane
-        and row.kind is Machine
-        and not row.get("role")
-        and _GENERIC_NODE_NAME.fullmatch(row.name)
-        else row
+        replace(row, fields={**row.fields, "role": "worker"}) if _is_generic_node(row) else row
         for row in rows
     ]
+
+
+def _is_generic_node(row: PartialComponent) -> bool:
+    return row.kind is Machine and not row.get("role") and bool(_GENERIC_NODE_NAME.fullmatch(row.name))
 
 
 def _parse_rows(
@@ -207,54 +196,35 @@ def _parse_rows(
             key: "; ".join(cells[i] for i in indexes if i < len(cells)) for key, indexes in columns.items()
         }
         machine_names = parse_machine_names(values.get("name", ""))
-        word = re.fullmatch(r"[A-Za-z][\w.-]*", values.get("name", ""))
-        if machine_names:
-            names = machine_names.names
-        elif word:
-            names = (parse_hostname(word[0]) or word[0].lower(),)
-        else:
-            names = ()
         role = (
             primary_role(values.get("role", ""))
             or (machine_names.role if machine_names else "")
             or default_role
         )
-        if not role and not values.get("role"):
-            role = detect_role(
-                " ".join(names)
-            )  # unlike the desktop "control", whose role is "kubectl client"
-        generated = (
-            bool(role)
-            and not machine_names
-            and (role_only or not names or bool(values.get("count", "").strip()))
-        )
+        word = parse_word_as_name(values.get("name", ""))
+        names = machine_names.names if machine_names else tuple(filter(None, [word]))
+        if not role and not values.get("role"):  # The desktop "control" has a role: "kubectl client".
+            role = detect_role(" ".join(names))
+        needs_names = role_only or not names or bool(values.get("count", "").strip())
+        generated = bool(role) and not machine_names and needs_names
         if generated:
             names = _generate_names(values, role, used_names, role_only=role_only)
         elif role_only and not machine_names:
             continue
         used_names += names
         machine_fields = _parse_row_fields(values)
-        site = _parse_site(values.get("place", ""), f"{file}:{line_index + 1}")
+        where = f"{file}:{line_index + 1}"
         if disks := _parse_disks(
             [(headers[i], cells[i]) for i in columns.get("disks", ()) if i < len(cells)]
         ):
             machine_fields["disks"] = disks
         if host := slug(values.get("host", "")):
             machine_fields["host"] = host
-        if site:
+        if site := _parse_site(values.get("place", ""), where):
             machine_fields["site"] = site.name
             yield site
-        if len(names) > 1:
-            machine_fields.pop("address", None)
-        for name in names:
-            fields = {**({"role": role} if role else {}), **machine_fields}
-            yield PartialComponent(
-                Machine,
-                name,
-                fields,
-                f"{file}:{line_index + 1}",
-                has_explicit_name=not generated and not (machine_names and machine_names.from_count),
-            )
+        is_named = not generated and not (machine_names and machine_names.from_count)
+        yield from expand_machines(names, role, machine_fields, where, is_named=is_named)
 
 
 def _generate_names(
@@ -282,9 +252,7 @@ def _parse_site(text: str, where: str) -> PartialComponent | None:
         return PartialComponent(Site, place.name or "dc-1", {"place": place.place}, where)
     name = "-".join(filter(None, (slug(place.provider), place.region)))
     values = {"place": place.place, "region": place.region, "provider": place.provider}
-    return PartialComponent(
-        Site, name or "cloud", {key: value for key, value in values.items() if value}, where
-    )
+    return PartialComponent(Site, name or "cloud", without_empty(values), where)
 
 
 def _parse_row_fields(values: dict[str, str]) -> dict[str, Any]:

@@ -160,20 +160,11 @@ def _iter_node_changes(node: Record, events: Sequence[tuple[float, Record]]) -> 
         elif event.get("reason") == "NodeNotSchedulable":
             # The kubelet's Events are throttled, so this one may date an earlier cordon.
             taints = (
-                taint
-                for taint in as_mappings(node.get("spec", "taints"))
-                if taint.get("key") == _CORDON_TAINT
+                one for one in as_mappings(node.get("spec", "taints")) if one.get("key") == _CORDON_TAINT
             )
             since = unix_time(next(taints, {}).get("timeAdded")) or at
             undo = build_kubectl("uncordon", node.key) if node.get("spec", "unschedulable") else ""
-            yield ObjectChange(
-                node.key,
-                action="cordon",
-                at=since or None,
-                text="was cordoned",
-                source=event.source,
-                undo=undo,
-            )
+            yield ObjectChange(node.key, "cordon", since or None, "was cordoned", event.source, undo)
 
 
 def _iter_late_creation(service: Record, snapshot: Snapshot) -> Iterator[ObjectChange]:

@@ -8,10 +8,10 @@ from collections import defaultdict
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_number, as_string, dig
+from meshlab.base.parsing.coercion import as_mappings, as_number, as_string, dig
 from meshlab.importers.snapshot.health import unix_time
 from meshlab.importers.snapshot.records import Key, Record
-from meshlab.importers.snapshot.snapshot import Snapshot
+from meshlab.importers.snapshot.snapshot import Snapshot, get_event_subject
 
 MIN_PROBE_FAILURES = 3
 """The default `failureThreshold`. Fewer failures are usual while a container starts or stops."""
@@ -37,7 +37,7 @@ class _EventSeries(NamedTuple):
         return self.reason.startswith(("Failed", "BackOff", "Evicted", "ErrImage", "InspectFailed"))
 
     def repeats_until(self, time: float) -> bool:
-        """Return whether the Event was still recurring at a time, judging by its usual interval."""
+        """Return whether the Event was still recurring at a time, given its usual interval."""
         if self.repeats < 2:
             return False
         interval_s = (self.last - self.first) / (self.repeats - 1)
@@ -154,7 +154,7 @@ class Outcomes:
     def _events_by_owner(self) -> dict[tuple[str, str], list[_EventSeries]]:
         events = defaultdict(list)
         for event in self.snapshot.get_records("Event"):
-            subject = as_mapping(event.get("involvedObject") or event.get("regarding"))
+            subject = get_event_subject(event)
             name = as_string(subject.get("name"))
             if subject.get("kind") == "Pod":
                 pod = self.snapshot.find("Pod", event.namespace, name)

@@ -203,9 +203,7 @@ def _machine_export(folder: _Folder, key: str, node: str) -> Export:
         for record in filter(None, (resource.to_record(node) for resource in resources)):
             records[kind, record.name] = record
         if error := folder.errors.get(resource_type):
-            export.reads.append(
-                Coverage(kind, Outcome.FAILED, scope=node, at=None, source=folder.path, detail=str(error))
-            )
+            export.reads.append(Coverage(kind, Outcome.FAILED, node, source=folder.path, detail=str(error)))
         elif resources:
             export.reads.append(Coverage(kind, Outcome.READ, scope=node, source=resources[0].file))
     # A state file is more exact than the Service resource, which exists only once the service has started.
@@ -249,13 +247,8 @@ def _omni_export(folder: _Folder, names: dict[str, str]) -> Export:
             record = _with_status(record, state="unknown", reason="disconnected from Omni")
         if record:
             export.records.append(record)
-    expected_ids = {
-        machine.identity
-        for machine in (
-            *folder.get_resources("clustermachines"),
-            *folder.get_resources("clustermachinestatuses"),
-        )
-    }
+    expected = (*folder.get_resources("clustermachines"), *folder.get_resources("clustermachinestatuses"))
+    expected_ids = {machine.identity for machine in expected}
     if expected_ids - is_connected_by_id.keys() or "machinestatuses" in folder.errors:
         detail = f"{folder.path}: the status of some machines is missing"
         export.reads.append(Coverage("OmniMachine", Outcome.FAILED, source=folder.path, detail=detail))

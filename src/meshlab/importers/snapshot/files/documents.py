@@ -13,7 +13,6 @@ from meshlab.base.errors import InputError
 from meshlab.base.parsing import JSON_LIMITS, YamlMap, parse_json, parse_yaml, strip_positions
 from meshlab.base.parsing.coercion import as_mappings, as_string, dig
 from meshlab.base.parsing.problems import redact_parse_error
-from meshlab.importers.snapshot.coverage import Coverage, Outcome
 from meshlab.importers.snapshot.files.export import (
     EXPORT_HINT,
     Export,
@@ -55,11 +54,10 @@ def read_documents(content: str, export: Export, offset: int = 0) -> None:
             export.add_error(error, _mentioned_kinds(content))
             break
         try:
-            document = (
-                parse_json(document_text, export.file, EXPORT_HINT)
-                if is_json
-                else _parse_yaml(document_text, export.file)
-            )
+            if is_json:
+                document = parse_json(document_text, export.file, EXPORT_HINT)
+            else:
+                document = _parse_yaml(document_text, export.file)
         except InputError as error:
             error = redact_parse_error(error, offset)
             if is_json or _LIVE_FIELD.search(document_text):
@@ -127,11 +125,10 @@ def _read_document(document: Any, document_text: str, export: Export, offset: in
         _read_list(convert_list(document), "", export, offset, line)
     elif kind == "Status":
         failed_kind = kind_of_resource(as_string(dig(document, "details", "kind")))
-        outcome = Outcome.DENIED if document.get("code") in (401, 403) else Outcome.FAILED
         detail = f"{export.file}:{line}: is an error response of the API server"
         export.notes.append(detail)
-        if failed_kind and not dig(document, "details", "name"):
-            export.reads.append(Coverage(failed_kind, outcome, source=export.file, detail=detail))
+        if not dig(document, "details", "name"):
+            export.add_failed_reads([failed_kind], detail, denied=document.get("code") in (401, 403))
     elif kind and (record := _build_record(kind, document, export.file, offset, line)):
         return [record]
     return []
@@ -184,17 +181,9 @@ def _read_list(document: dict[str, Any], document_text: str, export: Export, off
     else:
         _add_listing(export, listing)
         return
-    _record_failed_listing(export, listing, f"{file}:{line}: {defect}")
-
-
-def _record_failed_listing(export: Export, listing: Listing, detail: str) -> None:
+    detail = f"{file}:{line}: {defect}"
     export.notes.append(detail)
-    for kind in sorted(listing.kinds):
-        export.reads.append(
-            Coverage(
-                kind, Outcome.FAILED, scope=listing.scope or "", at=None, source=export.file, detail=detail
-            )
-        )
+    export.add_failed_reads(sorted(listing.kinds), detail, scope or "")
 
 
 def _add_listing(export: Export, listing: Listing) -> None:

@@ -72,13 +72,20 @@ class Export:
             listed = [record for record in records if record.kind in kinds]
             self.listings.append(Listing(self.file, kinds, listed))
 
-    def add_error(self, error: InputError, kinds: Iterable[str] = (), scope: str = "") -> None:
+    def add_error(self, error: InputError, kinds: Iterable[str] = ()) -> None:
         """Record damage, as a failed read of `kinds` or else of the kind that the file is named after."""
         self.errors.append(error)
-        if PurePath(self.file).name == BUNDLE_PODS:
-            scope = "kube-system"
-        for kind in sorted(set(kinds) or {kind_of_file(self.file)} - {""}):
-            self.reads.append(Coverage(kind, Outcome.FAILED, scope, source=self.file, detail=str(error)))
+        scope = "kube-system" if PurePath(self.file).name == BUNDLE_PODS else ""
+        self.add_failed_reads(sorted(set(kinds) or {kind_of_file(self.file)}), str(error), scope)
+
+    def add_failed_reads(
+        self, kinds: Iterable[str], detail: str, scope: str = "", *, denied: bool = False
+    ) -> None:
+        """Record that the known ones among these kinds could not be listed."""
+        outcome = Outcome.DENIED if denied else Outcome.FAILED
+        self.reads += [
+            Coverage(kind, outcome, scope, source=self.file, detail=detail) for kind in kinds if kind
+        ]
 
 
 def kind_of_resource(resource: str) -> str:

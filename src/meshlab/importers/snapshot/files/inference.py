@@ -86,12 +86,8 @@ def _with_folder_scopes(listings: list[Listing]) -> list[Listing]:
     scoped_listings = []
     for listing in listings:
         path = PurePath(listing.file)
-        in_dump = (
-            listing.typed
-            and path.parent.name
-            and path.parent.parent in dump_roots
-            and kind_of_file(listing.file)
-        )
+        is_dump_folder = path.parent.name and path.parent.parent in dump_roots
+        in_dump = listing.typed and is_dump_folder and kind_of_file(listing.file)
         if path.name == BUNDLE_PODS:
             listing = replace(listing, scope="kube-system")
         elif in_dump and _collect_namespaces(listing.records) <= {path.parent.name}:
@@ -110,10 +106,7 @@ def _listing_coverage(listing: Listing, listings: Sequence[Listing]) -> Iterator
     scopes, detail = _infer_scopes(listing, live_records, listings)
     for kind in sorted((listing.kinds & KUBERNETES_KINDS.keys()) - manifest_kinds):
         if KUBERNETES_KINDS[kind].namespaced:
-            yield from (
-                Coverage(kind, Outcome.READ, scope, at=None, source=listing.file, detail=detail)
-                for scope in scopes
-            )
+            yield from (Coverage(kind, scope=scope, source=listing.file, detail=detail) for scope in scopes)
         else:
             yield Coverage(kind, source=listing.file)
 

@@ -11,9 +11,8 @@ from itertools import pairwise
 
 from meshlab.base.errors import InputError
 from meshlab.base.parsing import JSON_LIMITS
-from meshlab.importers.snapshot.coverage import Coverage, Outcome
 from meshlab.importers.snapshot.files.descriptions import DESCRIPTION_START, read_descriptions
-from meshlab.importers.snapshot.files.documents import HELM_HINT, JSON_START, read_documents
+from meshlab.importers.snapshot.files.documents import JSON_START, read_documents
 from meshlab.importers.snapshot.files.export import (
     Export,
     Listing,
@@ -21,12 +20,6 @@ from meshlab.importers.snapshot.files.export import (
     kind_of_resource,
 )
 from meshlab.importers.snapshot.files.tables import EVENT_ROW, TABLE_HEADER, read_tables
-
-__all__ = [
-    "HELM_HINT",
-    "has_objects",
-    "parse_export",
-]
 
 _API_VERSION = re.compile(r"""^(?:- |\{)?["']?apiVersion["']?: +["']?(?:v1\b|[\w.-]+/v\d)""", re.MULTILINE)
 _KINDLESS_LIST = re.compile(r"^items:(?: *\n *- metadata:| (?:\[\]|null)\nmetadata:)", re.MULTILINE)
@@ -164,11 +157,8 @@ def _read_error(error: re.Match[str], command: str, export: Export) -> None:
         kinds = [kind_of_file(export.file)]
     namespace = re.search(r'in the namespace "([\w-]+)"', message)
     scope = namespace[1] if namespace else _parse_namespace_flag(command) or ""
-    outcome = Outcome.DENIED if denied else Outcome.FAILED
     export.notes.append(detail)
-    export.reads += [
-        Coverage(kind, outcome, scope, at=None, source=export.file, detail=detail) for kind in kinds if kind
-    ]
+    export.add_failed_reads(kinds, detail, scope, denied=denied)
 
 
 def _parse_arguments(command: str) -> list[str]:

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from meshlab.base.errors import InputError
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.parsing import JSON_LIMITS, decode_text, make_limit_error
 from meshlab.base.parsing.archives.walker import is_archive
 from meshlab.base.parsing.limits import format_size_limit
@@ -107,8 +108,7 @@ class _Reader:
         if not recognized:
             self._add_error(str(path), InputError.single(path, _UNRECOGNIZED, EXPORT_HINT))
         elif skipped_files:
-            suffix = f" and {len(skipped_files) - 5} more" if len(skipped_files) > 5 else ""
-            note = f"skipped files in no known layout: {', '.join(skipped_files[:5])}{suffix}"
+            note = f"skipped files in no known layout: {join_truncated(skipped_files, 5)}"
             self._exports.append(Export(str(path), notes=[note]))
 
     def _read_file(self, file: str, stream: ByteStream, is_explicit_path: bool) -> bool:
