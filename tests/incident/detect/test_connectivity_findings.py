@@ -152,7 +152,7 @@ def test_eof_before_handshake_is_a_health_check() -> None:
     )
 
 
-@pytest.mark.parametrize("stamp", ["", "2026/05/02 03:04:05 ", "2026-05-02T03:04:05.181Z "])
+@pytest.mark.parametrize("timestamp", ["", "2026/05/02 03:04:05 ", "2026-05-02T03:04:05.181Z "])
 def test_coredns_loop_is_detected(timestamp: str) -> None:
     lines = f"{timestamp}[INFO] CoreDNS-1.5.0\n{timestamp}[FATAL] plugin/loop: Loop (127.0.0.1:3 -> :53) detected\n"
     (finding,) = run_detectors(make_detector("dns-loop", "dns", "name-gone"), {"log.txt": lines})

@@ -117,7 +117,7 @@ class MeasuredRequests:
     @property
     def is_probed(self) -> np.ndarray:
         """Whether the share of each step is that of probes."""
-        return self._select(self.probed) | (self.source is Source.PROBES)
+        return np.asarray(self._select(self.probed) | (self.source is Source.PROBES))
 
     @cached_property
     def gaps(self) -> tuple[Period, ...]:

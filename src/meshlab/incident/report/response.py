@@ -75,8 +75,8 @@ def tabulate_response(response: Response, facts: ReportFacts) -> Table:
     """Return the three durations, each with the moments between which it was measured."""
     began, detected = response.began, response.detected
     durations = (
-        ("Time to detect", began, detected, "the evidence has no alert", []),
-        ("Time to respond", detected or began, response.responded, "no response is recorded", []),
+        ("Time to detect", began, detected, "the evidence has no alert", ()),
+        ("Time to respond", detected or began, response.responded, "no response is recorded", ()),
         (
             "Time to recover",
             began,
