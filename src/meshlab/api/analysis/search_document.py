@@ -34,9 +34,10 @@ def build_document(tables: DesignTables) -> dict[str, Any]:
         misses = [violation.constraint for violation in closest.violations]
         reasons = [violation.reason for violation in closest.violations]
         recommendation["nearest"] = {"design": closest.name, "misses": misses, "reasons": reasons}
+    designs = [_describe_design(tables, design) for design in search.compared]
     return {
         "n_plus_one": sizing.to_dict(),
-        "designs": [_describe_design(tables, design) for design in search.compared],
+        "designs": designs,
         "compared_services": [*scorer.weights, *scorer.services],
         "omitted_dimensions": variants.omitted_dimensions if variants else [],
         "limits": asdict(search.limits),

@@ -150,9 +150,9 @@ def _build_scorer(topology: Topology, limits: Limits, measurer: DesignMeasurer, 
         chains = [chain for chain in chains if named.intersection(platform.list_service_members(chain))]
     services = [service] if service else list_distinct_services(running)
     last_day = round(limits.horizon * DAYS_PER_MONTH)
-    scorer = build_scorer(topology, chains, limits, day, last_day, services, measurer)
+    scorer = build_scorer(topology, chains, limits, day, last_day, services=services, measurer=measurer)
     if any(math.isnan(scorer.score_chain(running, chain).year.failed_fraction) for chain in chains):
-        scorer = build_scorer(topology, (), limits, day, last_day, services, measurer)
+        scorer = build_scorer(topology, (), limits, day, last_day, services=services, measurer=measurer)
     groups = (group.name for group in topology.users if scorer.weights)
     served = [*measurer.measure_latencies(running), *scorer.weights, *groups]
     if name := next((name for name in scorer.max_p99_s if name not in served), None):
