@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import random
+import re
 from datetime import date
 from itertools import pairwise
 from pathlib import Path
@@ -215,4 +216,5 @@ def test_a_plan_opens_with_the_move_that_its_search_recommends(budget, mark, tmp
 def test_the_page_of_a_chosen_design_says_what_it_can_promise(rented, tmp_path: Path) -> None:
     today = rented.update(rented.name, users=[{"name": "home", "share": "100%", "latency": {"dc-1": "5ms"}}])
     report, _ = write_page(today, replace_both_servers(today), tmp_path)
-    assert "can then be promised in 19 of 20 months: solana" in report.files[0].read_text()
+    text = re.sub("<[^>]+>", "", report.files[0].read_text())
+    assert "can then be promised in 19 of 20 months: solana 99.5 %" in text
