@@ -8,7 +8,9 @@ addition, a leader here persists its entries before sending them.
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from meshlab.simulate.raft.messages import NOBODY, MessageType, RaftMessage
@@ -26,6 +28,16 @@ if TYPE_CHECKING:
 
 _NEVER = 10**9
 _NO_TICK = 3600.0
+
+
+@dataclass
+class _Timers:
+    """`in_startup` is true until a leader is found, and `lease_generation` invalidates earlier lease countdowns."""
+
+    in_startup: bool = False
+    timer_end: float = 0.0
+    reconnecting_followers: set[int] = field(default_factory=set)
+    lease_generation: int = 0
 
 
 class TimerGroup(TimedGroup):
@@ -69,6 +81,7 @@ class TimerGroup(TimedGroup):
         settings = RaftSettings(
             prevote=prevote, answers_stale=True, refuses_while_led=True, step_down_on_removal=True
         )
+        self._timers: dict[RaftHost, _Timers] = defaultdict(_Timers)
         super().__init__(
             environment,
             settings,
@@ -88,21 +101,21 @@ class TimerGroup(TimedGroup):
         """Do nothing, because this model has no ticks."""
 
     def _scale_timeout(self, host: RaftHost, timeout: float) -> float:
-        return timeout * (self.startup if host.in_startup else 1.0)
+        return timeout * (self.startup if self._timers[host].in_startup else 1.0)
 
     def _restart(self, host: RaftHost, now: float) -> None:
-        host.in_startup, host.last_contact = True, -math.inf
-        host.reconnecting_followers.clear()
+        self._timers[host].in_startup, host.last_contact = True, -math.inf
+        self._timers[host].reconnecting_followers.clear()
         super()._restart(host, now)
 
     def on_leader_found(self, host: RaftHost) -> None:
-        host.in_startup = False
+        self._timers[host].in_startup = False
 
     def arm(self, host: RaftHost, now: float) -> None:
         """Start the follower or candidate timer, unless it is already running."""
         role = host.member.role
         if host.steady_leader is not None or not host.is_active or role is RaftRole.LEADER:
-            self.disarm(host)
+            self.cancel_alarm(host)
         elif host.due_tick < 0:
             factor = 1 + float(self.rng.random())
             if role is RaftRole.FOLLOWER:
@@ -113,7 +126,7 @@ class TimerGroup(TimedGroup):
                 )
 
     def _set_follower_timer(self, host: RaftHost, due: float) -> None:
-        host.timer_end = due
+        self._timers[host].timer_end = due
         self._set_timer(host, due, self._check_contact)
 
     def _set_timer(self, host: RaftHost, due: float, action: Callable[[RaftHost, float], None]) -> None:
@@ -143,7 +156,7 @@ class TimerGroup(TimedGroup):
             return
         gap = float(self.commit_interval.sample(self.rng)) if self.commit_interval else 0.0
         host.last_contact = now - float(self.rng.random()) * gap
-        due = host.timer_end
+        due = self._timers[host].timer_end
         if due <= now:  # residual life of a stationary U(T, 2T) renewal process
             period = self._scale_timeout(host, self.heartbeat) * math.sqrt(1 + 3 * float(self.rng.random()))
             due = now + period * float(self.rng.random())
@@ -197,7 +210,7 @@ class TimerGroup(TimedGroup):
         for host in self.hosts.values():
             if (
                 host is leader
-                or host.member_id in leader.reconnecting_followers
+                or host.member_id in self._timers[leader].reconnecting_followers
                 or quiescence.is_in_sync(leader, host)
             ):
                 continue
@@ -207,7 +220,7 @@ class TimerGroup(TimedGroup):
                 and self.links.reaches(leader, host)
                 and self.links.reaches(host, leader)
             ):
-                leader.reconnecting_followers.add(host.member_id)
+                self._timers[leader].reconnecting_followers.add(host.member_id)
                 wait = float(self.reconnect.sample(self.rng)) if self.reconnect else self.heartbeat / 10
                 self.queue.add(now + wait, self._make_reconnect_action(leader, host))
 
@@ -217,22 +230,22 @@ class TimerGroup(TimedGroup):
         def attempt(now: float) -> None:
             if leader.incarnation != incarnation:
                 return
-            leader.reconnecting_followers.discard(host.member_id)
+            self._timers[leader].reconnecting_followers.discard(host.member_id)
             if leader.is_leader and leader.is_active and not quiescence.is_in_sync(leader, host):
                 self.send(leader, quiescence.build_heartbeat(leader, host), now)
 
         return attempt
 
     def _start_lease_countdown(self, leader: RaftHost, now: float) -> None:
-        leader.lease_generation += 1
-        lease_id = leader.lease_generation
+        self._timers[leader].lease_generation += 1
+        lease_id = self._timers[leader].lease_generation
         incarnation = leader.incarnation
         term = leader.term
 
         def on_expiry(time: float) -> None:
             valid = (
                 leader.incarnation == incarnation
-                and leader.lease_generation == lease_id
+                and self._timers[leader].lease_generation == lease_id
                 and leader.lacks_quorum
             )
             if not valid or not leader.is_leader or leader.term != term:

@@ -1,4 +1,4 @@
-"""Member behaviour that the published traces do not cover: reads, timeouts, proposals and settings."""
+"""Member behaviour that the published traces do not cover: timeouts, proposals and settings."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from unreliable_network import UnreliableNetwork
 from meshlab.simulate.raft.log import RaftLog
 from meshlab.simulate.raft.member import RaftMember
 from meshlab.simulate.raft.messages import Membership, MessageType, RaftEntry, RaftMessage, RaftSnapshot
-from meshlab.simulate.raft.reads import ReadRule, ReadState
 from meshlab.simulate.raft.settings import RaftSettings
 from meshlab.simulate.raft.state import ProposalDropped, RaftRole
 from meshlab.simulate.raft.storage import RaftStorage
@@ -27,58 +26,6 @@ def get_member(network: UnreliableNetwork, member_id: int) -> RaftMember:
     node = network.hosts[member_id].node
     assert node is not None
     return node.member
-
-
-def read(member: RaftMember, request: bytes = b"r") -> None:
-    member.step(RaftMessage(MessageType.READ_INDEX, entries=(RaftEntry(0, 0, request),)))
-
-
-def test_leader_read_waits_for_heartbeat_round() -> None:
-    """ReadIndex returns the commit index at the time of the request, once a quorum responds (Raft thesis 6.4)."""
-    network = create_group()
-    leader = get_member(network, 1)
-    read(leader)
-    assert leader.read_states == []
-    assert [m.context for m in leader.outbox if m.kind is MessageType.HEARTBEAT] == [1, 1]
-    leader.step(RaftMessage(MessageType.HEARTBEAT_RESP, sender=2, term=leader.term, context=1))
-    assert leader.read_states == [ReadState(leader.log.committed, b"r")]
-
-
-def test_follower_forwards_read_to_leader() -> None:
-    network = create_group()
-    follower = get_member(network, 2)
-    read(follower, b"abc")
-    network.process_ready(2)
-    while network.in_flight:
-        network.deliver(0)
-    assert network.reads[2] == [ReadState(get_member(network, 1).log.committed, b"abc")]
-
-
-def test_lease_read_is_immediate() -> None:
-    network = create_group(reads=ReadRule.LEASE, check_quorum=True)
-    leader = get_member(network, 1)
-    read(leader)
-    assert leader.read_states == [ReadState(leader.log.committed, b"r")]
-
-
-def test_single_voter_read_is_immediate() -> None:
-    leader = get_member(create_group(1), 1)
-    read(leader)
-    assert [state.request for state in leader.read_states] == [b"r"]
-
-
-def test_new_leader_defers_reads_until_first_commit() -> None:
-    network = create_group()
-    second = get_member(network, 2)
-    second.step(RaftMessage(MessageType.HUP))
-    network.process_ready(2)
-    while second.role is not RaftRole.LEADER:
-        network.deliver(0)
-    read(second)
-    assert second.read_states == [] and len(second.early_reads) == 1
-    while network.in_flight:
-        network.deliver(0)
-    assert second.early_reads == []
 
 
 def test_follower_campaigns_exactly_at_timeout() -> None:
@@ -103,13 +50,6 @@ def test_stalled_transfer_aborts_after_election_timeout() -> None:
     assert leader.log.last_index == 4
 
 
-def test_proposals_over_uncommitted_limit_are_dropped() -> None:
-    leader = get_member(create_group(max_uncommitted=10), 1)
-    leader.step(RaftMessage(MessageType.PROP, entries=(RaftEntry(0, 0, b"0123456789"),)))
-    with pytest.raises(ProposalDropped):
-        leader.step(RaftMessage(MessageType.PROP, entries=(RaftEntry(0, 0, b"x"),)))
-
-
 def test_leaderless_follower_drops_proposals() -> None:
     follower = RaftMember(1, RaftSettings(), _bootstrap_storage(), lambda: 10)
     with pytest.raises(ProposalDropped):
@@ -128,7 +68,7 @@ def _bootstrap_storage() -> RaftStorage:
         {"election": 1, "heartbeat": 1},
         {"heartbeat": 0},
         {"max_inflight": 0},
-        {"reads": ReadRule.LEASE},
+        {"lease_reads": True},
     ],
 )
 def test_invalid_settings_are_rejected(settings: dict[str, object]) -> None:

@@ -35,8 +35,6 @@ def make_group(
     seed: int = 1,
     *,
     fast_forward: int = 0,
-    retention_s: float = math.inf,
-    transfer: float = 0.0,
 ) -> TimedGroup:
     rng = np.random.default_rng(seed)
     return TimedGroup(
@@ -46,8 +44,6 @@ def make_group(
         rng,
         leader="m0",
         fast_forward=fast_forward,
-        retention_s=retention_s,
-        snapshot_transfer_s=transfer,
     )
 
 
@@ -137,30 +133,15 @@ def test_learner_never_campaigns() -> None:
     assert len(leaderships) == 1 and not [e for e in log if e.kind == "candidate"]
 
 
-def run_lagging_follower(retention_s: float) -> tuple[TimedGroup, list[str]]:
-    """Keep m2 down for 1000 s while a flapping link makes the log grow. Return the group and the message kinds."""
+def test_lagging_follower_catches_up() -> None:
+    """m2 is down for 1000 s, while a flapping link makes the log grow."""
     environment = make_environment()
     kill(environment, "m2", 100.0, 1100.0)
     for start in range(200, 1000, 100):
         environment.flows["m1", "m0"].set(float(start), False, "cut")
         environment.flows["m1", "m0"].set(start + 0.05, True, "healed")
-    group = make_group(environment, retention_s=retention_s, transfer=5.0)
-    sent_kinds: list[str] = []
-    deliver = group.send
-
-    def send(sender: object, message: RaftMessage, now: float) -> None:
-        sent_kinds.append(message.kind.name)
-        deliver(sender, message, now)  # type: ignore[arg-type]
-
-    group.send = send  # type: ignore[method-assign]
+    group = make_group(environment)
     group.run(1200.0)
-    return group, sent_kinds
-
-
-@pytest.mark.parametrize(("retention_s", "snapshot"), [(math.inf, False), (150.0, True)])
-def test_outage_past_retention_needs_snapshot(retention_s: float, snapshot: bool) -> None:
-    group, sent_kinds = run_lagging_follower(retention_s)
-    assert ("SNAP" in sent_kinds) is snapshot
     last_indices = {host.member.log.last_index for host in group.hosts.values()}
     assert len(last_indices) == 1
     assert {host.applied for host in group.hosts.values()} == last_indices

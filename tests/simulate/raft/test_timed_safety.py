@@ -56,9 +56,7 @@ def test_group_stays_safe_and_recovers(timer_model: str, members: int, seed: int
     group: TimedGroup
     if timer_model == "ticks":
         rules = RaftSettings(prevote=prevote, check_quorum=True, max_inflight=512, step_down_on_removal=True)
-        group = TimedGroup(
-            environment, rules, 0.1, rng, fast_forward=8, retention_s=30.0, snapshot_transfer_s=0.5
-        )
+        group = TimedGroup(environment, rules, 0.1, rng, fast_forward=8)
     else:
         group = TimerGroup(environment, heartbeat=5.0, election=5.0, lease=2.5, rng=rng, prevote=prevote)
     leaderships, _ = group.run(HORIZON)

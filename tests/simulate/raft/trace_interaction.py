@@ -27,7 +27,6 @@ from meshlab.simulate.raft.messages import (
     RaftMessage,
     RaftSnapshot,
 )
-from meshlab.simulate.raft.reads import ReadRule
 from meshlab.simulate.raft.ready import RawNode, UnknownPeer
 from meshlab.simulate.raft.settings import RaftSettings
 from meshlab.simulate.raft.state import ProposalDropped
@@ -123,7 +122,7 @@ class InteractionRunner:
             heartbeat=1,
             prevote=directive.get_flag("prevote"),
             check_quorum=directive.get_flag("checkquorum"),
-            reads=ReadRule(directive.keys.get("read-only", ["safe"])[0]),
+            lease_reads="lease-based" in directive.keys.get("read-only", []),
             max_inflight=int(directive.keys.get("inflight", [2**31 - 1])[0]),
             max_committed=int(directive.keys.get("max-committed-size-per-ready", [0])[0]),
             max_message=INFINITE_BYTES,
@@ -240,7 +239,7 @@ class InteractionRunner:
     def _deliver(self, to: int, kind: MessageType | None = None, *, drop: bool = False) -> int:
         chosen = [
             m for m in self.messages
-            if m.to == to and not (drop and m.is_local) and (kind is None or m.kind is kind)
+            if m.to == to and not (drop and _is_local(m)) and (kind is None or m.kind is kind)
         ]  # fmt: skip
         self.messages = [m for m in self.messages if not any(m is other for other in chosen)]
         for message in chosen:
@@ -381,3 +380,9 @@ class InteractionRunner:
 def parse_changes(text: str) -> tuple[MemberChange, ...]:
     """Parse tokens such as ``v2 l3 r1 u4``."""
     return tuple(MemberChange(ChangeKind(token[0]), int(token[1:])) for token in text.split())
+
+
+def _is_local(message: RaftMessage) -> bool:
+    """Return whether a message stays within a member and its storage threads."""
+    threads = (APPEND_THREAD, APPLY_THREAD)
+    return message.sender == message.to or message.sender in threads or message.to in threads

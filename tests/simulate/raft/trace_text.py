@@ -85,8 +85,6 @@ def format_ready(batch: Ready) -> str:
         text += f"Lead:{batch.soft.lead} State:{batch.soft.role.value}\n"
     if batch.hard is not None:
         text += f"HardState {format_hard_state(batch.hard)}\n"
-    if batch.reads:
-        text += f"ReadStates {list(batch.reads)}\n"
     if batch.entries:
         text += "Entries:\n" + format_entries(batch.entries)
     if batch.snapshot is not None:

@@ -23,7 +23,6 @@ from meshlab.simulate.raft.messages import (
     RaftMessage,
     RaftSnapshot,
 )
-from meshlab.simulate.raft.reads import ReadState
 from meshlab.simulate.raft.ready import RawNode, UnknownPeer
 from meshlab.simulate.raft.settings import RaftSettings
 from meshlab.simulate.raft.state import ProposalDropped, RaftRole
@@ -59,7 +58,6 @@ class UnreliableNetwork:
         self.leaders: dict[int, int] = {}
         self.committed: dict[int, RaftEntry] = {}
         self.proposals = 0
-        self.reads: dict[int, list[ReadState]] = {}
 
     def elect(self, leader: int) -> None:
         """Elect a member and deliver all resulting messages."""
@@ -152,7 +150,6 @@ class UnreliableNetwork:
         node = host.node
         while node is not None and node.has_ready:
             batch = node.ready()
-            self.reads.setdefault(member_id, []).extend(batch.reads)
             self._store(host, batch.hard, batch.snapshot, batch.entries)
             for entry in batch.committed:
                 self._apply(host, node.member, entry)

@@ -7,7 +7,6 @@ Message types have the library's names: APP appends entries, PROP proposes one a
 from meshlab.simulate.raft import leader_rules
 from meshlab.simulate.raft.messages import NOBODY, MessageType, RaftMessage, RaftSnapshot
 from meshlab.simulate.raft.quorum import VoteResult
-from meshlab.simulate.raft.reads import ReadRule, ReadState
 from meshlab.simulate.raft.state import CampaignType, ProposalDropped, RaftMemberState, RaftRole
 
 _LEADER_MESSAGE_TYPES = frozenset({MessageType.APP, MessageType.HEARTBEAT, MessageType.SNAP})
@@ -23,19 +22,15 @@ def step(member: RaftMemberState, message: RaftMessage) -> None:
     elif kind is MessageType.PROP:
         _forward_proposal(member, message)
     elif kind is MessageType.TRANSFER_LEADER:
-        _forward_to_leader(member, message, "leader transfer msg")
-    elif kind is MessageType.READ_INDEX:
-        _forward_to_leader(member, message, "index reading msg")
-    elif kind is MessageType.READ_INDEX_RESP:
-        member.read_states.append(ReadState(message.index, message.entries[0].data))
+        _forward_transfer(member, message)
     elif kind is MessageType.TIMEOUT_NOW:
         member.emit(
             f"{member.id:x} [term {member.term}] received MsgTimeoutNow from {message.sender:x} and starts an "
             "election to get leadership."
         )
-        member.handle_timeout_now()
+        member.try_campaign(CampaignType.TRANSFER)  # without a pre-vote
     elif kind is MessageType.FORGET_LEADER:
-        if member.settings.reads is ReadRule.LEASE:
+        if member.settings.lease_reads:
             member.emit("ignoring MsgForgetLeader due to ReadOnlyLeaseBased", "ERROR")
         elif member.lead:
             member.emit(f"{member.id:x} forgetting leader {member.lead:x} at term {member.term}")
@@ -74,18 +69,13 @@ def _forward_proposal(member: RaftMemberState, message: RaftMessage) -> None:
     if not member.lead:
         member.emit(f"{member.id:x} no leader at term {member.term}; dropping proposal")
         raise ProposalDropped
-    if not member.settings.forwards_proposals:
-        member.emit(
-            f"{member.id:x} not forwarding to leader {member.lead:x} at term {member.term}; dropping proposal"
-        )
-        raise ProposalDropped
     message.to = member.lead
     member.send(message)
 
 
-def _forward_to_leader(member: RaftMemberState, message: RaftMessage, description: str) -> None:
+def _forward_transfer(member: RaftMemberState, message: RaftMessage) -> None:
     if not member.lead:
-        member.emit(f"{member.id:x} no leader at term {member.term}; dropping {description}")
+        member.emit(f"{member.id:x} no leader at term {member.term}; dropping leader transfer msg")
         return
     message.to = member.lead
     member.send(message)
@@ -96,7 +86,7 @@ def _handle_leader_message(member: RaftMemberState, message: RaftMessage) -> Non
         _handle_append(member, message)
     elif message.kind is MessageType.HEARTBEAT:
         member.log.commit_to(message.commit)
-        member.send(RaftMessage(MessageType.HEARTBEAT_RESP, to=message.sender, context=message.context))
+        member.send(RaftMessage(MessageType.HEARTBEAT_RESP, to=message.sender))
     else:
         _handle_snapshot(member, message)
 

@@ -1,6 +1,6 @@
 """Message handling for a simulated Raft leader, following etcd-io/raft.
 
-Covers replication, commits, quorum checks, reads and leadership transfer.
+Covers replication, commits, quorum checks and leadership transfer.
 
 The leader keeps a `FollowerProgress` for each member, including itself. `match` is the last index known to be
 replicated there, and `next` is the index to send next. `flow` is one of three modes:
@@ -12,8 +12,6 @@ replicated there, and `next` is the index to send next. `flow` is one of three m
 The texts passed to `emit` follow etcd's log lines.
 """
 
-from collections.abc import Callable
-
 from meshlab.simulate.raft.messages import (
     NOBODY,
     ChangeKind,
@@ -23,11 +21,9 @@ from meshlab.simulate.raft.messages import (
     RaftEntry,
     RaftMessage,
     RaftSnapshot,
-    count_payload_bytes,
 )
 from meshlab.simulate.raft.progress import FollowerProgress, ReplicationMode
 from meshlab.simulate.raft.quorum import VoteResult
-from meshlab.simulate.raft.reads import ReadRule, ReadState
 from meshlab.simulate.raft.state import ProposalDropped, RaftMemberState
 from meshlab.simulate.raft.storage import CompactedError, EntryUnavailableError
 
@@ -41,17 +37,26 @@ CHANGE_NAMES = {
 
 def step(leader: RaftMemberState, message: RaftMessage) -> None:
     """Handle a message as the leader."""
-    general_handler = _GENERAL_HANDLERS.get(message.kind)
-    if general_handler is not None:
-        general_handler(leader, message)
-        return
     progress = leader.followers.get(message.sender)
-    if progress is None:
-        leader.emit(f"{leader.id:x} no progress available for {message.sender:x}", "DEBUG")
-        return
-    follower_handler = _FOLLOWER_HANDLERS.get(message.kind)
-    if follower_handler is not None:
-        follower_handler(leader, message, progress)
+    match message.kind:
+        case MessageType.BEAT:
+            broadcast_heartbeat(leader)
+        case MessageType.CHECK_QUORUM:
+            _check_quorum(leader)
+        case MessageType.PROP:
+            _propose(leader, message)
+        case MessageType.FORGET_LEADER:
+            pass
+        case _ if progress is None:
+            leader.emit(f"{leader.id:x} no progress available for {message.sender:x}", "DEBUG")
+        case MessageType.APP_RESP:
+            _handle_append_response(leader, message, progress)
+        case MessageType.HEARTBEAT_RESP:
+            _handle_heartbeat_response(leader, message, progress)
+        case MessageType.UNREACHABLE:
+            _handle_unreachable(leader, message, progress)
+        case MessageType.TRANSFER_LEADER:
+            _transfer_leadership(leader, message, progress)
 
 
 def handle_reconfiguration(leader: RaftMemberState) -> None:
@@ -76,11 +81,10 @@ def broadcast_append(leader: RaftMemberState) -> None:
 
 def broadcast_heartbeat(leader: RaftMemberState) -> None:
     """Send every follower a heartbeat, capping the commit index at its match index."""
-    context = leader.reads.context
     for member in leader.peers:
         progress = leader.followers[member]
         commit = min(progress.match, leader.log.committed)
-        leader.send(RaftMessage(MessageType.HEARTBEAT, to=member, commit=commit, context=context))
+        leader.send(RaftMessage(MessageType.HEARTBEAT, to=member, commit=commit))
         progress.sent_commit = commit
 
 
@@ -117,7 +121,7 @@ def try_append(leader: RaftMemberState, follower_id: int, *, allow_empty: bool =
             commit=log.committed,
         )
     )
-    progress.record_sent(len(entries), count_payload_bytes(entries))
+    progress.record_sent(len(entries))
     progress.sent_commit = log.committed
     return True
 
@@ -143,11 +147,7 @@ def _send_snapshot(leader: RaftMemberState, to: int, progress: FollowerProgress)
 # --- handlers that need no follower progress
 
 
-def _handle_beat(leader: RaftMemberState, _: RaftMessage) -> None:
-    broadcast_heartbeat(leader)
-
-
-def _check_quorum(leader: RaftMemberState, _: RaftMessage) -> None:
+def _check_quorum(leader: RaftMemberState) -> None:
     """Step down unless a quorum has responded since the last check."""
     active = {member: p.active for member, p in leader.followers.items() if not p.learner}
     if leader.configuration.voters.tally(active) is not VoteResult.WON:
@@ -182,8 +182,7 @@ def _propose(leader: RaftMemberState, message: RaftMessage) -> None:
             entries[offset] = RaftEntry(0, 0)
         else:
             leader.pending_change = leader.log.last_index + offset + 1
-    if not leader.append(tuple(entries)):
-        raise ProposalDropped
+    leader.append(tuple(entries))
     broadcast_append(leader)
 
 
@@ -207,50 +206,6 @@ def _format_conf_change(change: ConfChange) -> str:
     parts = [f"transition:{transition.value}"]
     parts += [f"changes:{{type:{CHANGE_NAMES[kind]} node_id:{member}}}" for kind, member in change.changes]
     return " ".join(parts)
-
-
-def _handle_read_index(leader: RaftMemberState, message: RaftMessage) -> None:
-    """Serve a read once leadership is certain: as the only voter, by lease, or after a round of heartbeats."""
-    voters = leader.configuration.voters
-    if len(voters.incoming) == 1 and not voters.outgoing:
-        respond_to_read(leader, message, leader.log.committed)
-    elif leader.log.term_or_zero(leader.log.committed) != leader.term:
-        leader.early_reads.append(message)  # wait for the first commit of this term
-    else:
-        _confirm_read(leader, message)
-
-
-def _confirm_read(leader: RaftMemberState, message: RaftMessage) -> None:
-    """Serve a read at once under a lease. Otherwise queue it until a quorum acknowledges a heartbeat."""
-    if leader.settings.reads is ReadRule.LEASE:
-        respond_to_read(leader, message, leader.log.committed)
-        return
-    leader.reads.add(message, leader.log.committed)
-    leader.reads.record_ack(leader.id, leader.reads.context)
-    broadcast_heartbeat(leader)
-
-
-def respond_to_read(leader: RaftMemberState, request: RaftMessage, index: int) -> None:
-    """Notify the requester that its read can be served once `index` is applied."""
-    if request.sender in (NOBODY, leader.id):
-        leader.read_states.append(ReadState(index, request.entries[0].data))
-    else:
-        leader.send(
-            RaftMessage(MessageType.READ_INDEX_RESP, to=request.sender, index=index, entries=request.entries)
-        )
-
-
-def _ignore(_: RaftMemberState, __: RaftMessage) -> None:
-    pass
-
-
-_GENERAL_HANDLERS: dict[MessageType, Callable[[RaftMemberState, RaftMessage], None]] = {
-    MessageType.BEAT: _handle_beat,
-    MessageType.CHECK_QUORUM: _check_quorum,
-    MessageType.PROP: _propose,
-    MessageType.READ_INDEX: _handle_read_index,
-    MessageType.FORGET_LEADER: _ignore,
-}
 
 
 # --- handlers that use a follower's progress
@@ -285,13 +240,12 @@ def _handle_append_response(
         progress.become_replicate()
     from_self = message.sender == leader.id
     if leader.try_commit():
-        _release_early_reads(leader)
         broadcast_append(leader)
     elif not from_self and progress.lacks_commit(log.committed):
         # Nothing new is committed, but this follower has yet to learn the commit index.
         try_append(leader, message.sender)
     if not from_self:
-        # The acknowledgement may have made room in the pipeline. Fill it.
+        # The acknowledgement may have freed a place in the pipeline. Fill it.
         while try_append(leader, message.sender, allow_empty=False):
             pass
     if message.sender == leader.transferee and progress.match == log.last_index:
@@ -319,42 +273,14 @@ def _handle_append_rejection(
         try_append(leader, message.sender)
 
 
-def _release_early_reads(leader: RaftMemberState) -> None:
-    """Start the reads that waited for the first commit of this term."""
-    deferred_reads, leader.early_reads = leader.early_reads, []
-    for message in deferred_reads:
-        _confirm_read(leader, message)
-
-
 def _handle_heartbeat_response(
     leader: RaftMemberState, message: RaftMessage, progress: FollowerProgress
 ) -> None:
-    """Resume replication to a follower, and serve the reads that a quorum has now confirmed."""
+    """Resume replication to a follower."""
     progress.active = True
     progress.paused = False
     if progress.match < leader.log.last_index or progress.flow is ReplicationMode.PROBE:
         try_append(leader, message.sender)
-    if leader.settings.reads is ReadRule.SAFE and message.context:
-        leader.reads.record_ack(message.sender, message.context)
-        for request, index in leader.reads.release(leader.configuration.voters):
-            respond_to_read(leader, request, index)
-
-
-def _handle_snapshot_status(
-    leader: RaftMemberState, message: RaftMessage, progress: FollowerProgress
-) -> None:
-    """Handle the result of a snapshot transfer. Replication stays paused until the follower's next response."""
-    if progress.flow is not ReplicationMode.SNAPSHOT:
-        return
-    if message.reject:
-        progress.pending_snapshot = 0
-    progress.become_probe()
-    outcome = "failed" if message.reject else "succeeded"
-    leader.emit(
-        f"{leader.id:x} snapshot {outcome}, resumed sending replication messages to {message.sender:x} [{progress}]",
-        "DEBUG",
-    )
-    progress.paused = True
 
 
 def _handle_unreachable(leader: RaftMemberState, message: RaftMessage, progress: FollowerProgress) -> None:
@@ -394,12 +320,3 @@ def _transfer_leadership(leader: RaftMemberState, message: RaftMessage, progress
         )
     else:
         try_append(leader, target)
-
-
-_FOLLOWER_HANDLERS: dict[MessageType, Callable[[RaftMemberState, RaftMessage, FollowerProgress], None]] = {
-    MessageType.APP_RESP: _handle_append_response,
-    MessageType.HEARTBEAT_RESP: _handle_heartbeat_response,
-    MessageType.SNAP_STATUS: _handle_snapshot_status,
-    MessageType.UNREACHABLE: _handle_unreachable,
-    MessageType.TRANSFER_LEADER: _transfer_leadership,
-}

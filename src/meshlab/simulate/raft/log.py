@@ -259,7 +259,7 @@ class RaftLog:
             return ()
         budget_bytes = self.limit - self._applying_size
         if budget_bytes <= 0:
-            raise AssertionError(f"no room to apply entries: {self._applying_size} of {self.limit} bytes")
+            raise AssertionError(f"the apply limit is reached: {self._applying_size} of {self.limit} bytes")
         return self.slice(self.applying + 1, self._get_apply_bound(unstable) + 1, budget_bytes)
 
     def has_committed(self, unstable: bool) -> bool:

@@ -15,7 +15,6 @@ from meshlab.simulate.raft.messages import (
     RaftMessage,
     RaftSnapshot,
     count_encoded_bytes,
-    count_payload_bytes,
 )
 from meshlab.simulate.raft.state import (
     VOTE_RESPONSE_TYPES,
@@ -79,7 +78,6 @@ class RaftMember(RaftMemberState):
             if message.entries:
                 size = count_encoded_bytes(message.entries) if self.log.has_apply_limit else 0
                 self.applied_to(message.entries[-1].index, size)
-                self.uncommitted_bytes = max(0, self.uncommitted_bytes - count_payload_bytes(message.entries))
         elif self.role is RaftRole.LEADER:
             leader_rules.step(self, message)
         elif self.role is RaftRole.FOLLOWER:

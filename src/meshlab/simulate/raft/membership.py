@@ -5,7 +5,7 @@ learner receives the log but does not count towards the quorum.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from meshlab.simulate.raft.messages import ChangeKind, ConfChange, MemberChange, Membership
 from meshlab.simulate.raft.progress import FollowerProgress, Inflights
@@ -63,8 +63,6 @@ class ConfigChanger:
     followers: Followers
     last_index: int
     max_inflight: int
-    max_inflight_bytes: int = 0
-    """The limit on unacknowledged bytes per follower, or 0 for none."""
 
     def apply(self, change: ConfChange) -> tuple[RaftConfiguration, Followers]:
         """Return the result of a committed change. Raises MembershipError if it is invalid."""
@@ -116,7 +114,7 @@ class ConfigChanger:
 
         It starts as active. Otherwise the quorum check could depose the leader before the member can respond.
         """
-        inflights = Inflights(self.max_inflight, self.max_inflight_bytes)
+        inflights = Inflights(self.max_inflight)
         return FollowerProgress(0, max(self.last_index, 1), inflights, learner=learner, active=True)
 
     def _create_draft(self) -> _ConfigDraft:
@@ -136,7 +134,7 @@ class _ConfigDraft:
         self.learners = set(old.learners)
         self.learners_next = set(old.learners_next)
         self.auto_leave = old.auto_leave
-        self.followers = {member: progress.copy() for member, progress in changer.followers.items()}
+        self.followers = {member: replace(progress) for member, progress in changer.followers.items()}
 
     def apply_changes(self, changes: Iterable[MemberChange]) -> None:
         for kind, member in changes:

@@ -22,7 +22,6 @@ class MessageType(IntEnum):
     HUP = 0
     BEAT = 1
     UNREACHABLE = 2
-    SNAP_STATUS = 3
     CHECK_QUORUM = 4
     STORAGE_APPEND = 5
     STORAGE_APPEND_RESP = 6
@@ -38,8 +37,6 @@ class MessageType(IntEnum):
     HEARTBEAT_RESP = 16
     TRANSFER_LEADER = 17
     TIMEOUT_NOW = 18
-    READ_INDEX = 19
-    READ_INDEX_RESP = 20
     PRE_VOTE = 21
     PRE_VOTE_RESP = 22
     FORGET_LEADER = 23
@@ -58,7 +55,6 @@ RESPONSES = frozenset(
         MessageType.VOTE_RESP,
         MessageType.HEARTBEAT_RESP,
         MessageType.UNREACHABLE,
-        MessageType.READ_INDEX_RESP,
         MessageType.PRE_VOTE_RESP,
         MessageType.STORAGE_APPEND_RESP,
         MessageType.STORAGE_APPLY_RESP,
@@ -129,13 +125,9 @@ class RaftEntry:
     change: ConfChange | None = None
 
     @property
-    def payload_bytes(self) -> int:
-        return len(self.data) if self.change is None else self.change.size
-
-    @property
     def size(self) -> int:
         """The protobuf size in bytes (raftpb.Entry)."""
-        payload = self.payload_bytes
+        payload = len(self.data) if self.change is None else self.change.size
         size = 2 + _count_varint_bytes(self.term) + _count_varint_bytes(self.index)
         if self.change is not None:
             size += 2
@@ -176,7 +168,7 @@ class HardState(NamedTuple):
 class RaftMessage:
     """One message; the meaning of the fields depends on its kind as in etcd-io/raft.
 
-    ``context`` counts the reads that a heartbeat confirms; ``transfer`` marks votes of a leadership transfer.
+    ``transfer`` marks votes of a leadership transfer.
     """
 
     kind: MessageType
@@ -192,16 +184,9 @@ class RaftMessage:
     reject: bool = False
     hint: int = 0
     """In a rejected append, the highest index at which the logs may match."""
-    context: int = 0
     transfer: bool = False
     responses: tuple[RaftMessage, ...] = ()
     """In a storage message, the messages to deliver once the work is complete."""
-
-    @property
-    def is_local(self) -> bool:
-        """Whether the message stays within the member and its storage threads."""
-        threads = (APPEND_THREAD, APPLY_THREAD)
-        return self.sender == self.to or self.sender in threads or self.to in threads
 
 
 def limit_size(entries: tuple[RaftEntry, ...], limit: int) -> tuple[RaftEntry, ...]:
@@ -221,7 +206,3 @@ INFINITE_BYTES = 2**64 - 1
 
 def count_encoded_bytes(entries: tuple[RaftEntry, ...]) -> int:
     return sum(entry.size for entry in entries)
-
-
-def count_payload_bytes(entries: tuple[RaftEntry, ...]) -> int:
-    return sum(entry.payload_bytes for entry in entries)

@@ -1,6 +1,7 @@
 """A Raft leader's replication progress and flow control for each follower, following etcd-io/raft's tracker."""
 
 from collections import deque
+from dataclasses import dataclass
 from enum import Enum
 
 
@@ -13,41 +14,35 @@ class ReplicationMode(Enum):
 
 
 class Inflights:
-    """The unacknowledged appends to one follower, limited by count and by bytes (0 means no byte limit)."""
+    """The unacknowledged appends to one follower, up to a `limit`."""
 
-    __slots__ = ("_bytes", "_sent", "limit", "limit_bytes")
-
-    def __init__(self, limit: int, limit_bytes: int = 0) -> None:
+    def __init__(self, limit: int) -> None:
         self.limit = limit
-        self.limit_bytes = limit_bytes
-        self._sent: deque[tuple[int, int]] = deque()
-        """The (last entry index, size in bytes) of each message."""
-        self._bytes = 0
+        self._last_indices: deque[int] = deque()
 
     def __len__(self) -> int:
-        return len(self._sent)
+        return len(self._last_indices)
 
     @property
     def full(self) -> bool:
-        return len(self._sent) == self.limit or 0 < self.limit_bytes <= self._bytes
+        return len(self) == self.limit
 
-    def add(self, last: int, size: int) -> None:
+    def add(self, last: int) -> None:
         """Record a message whose last entry has index `last`."""
         if self.full:
             raise AssertionError("too many Raft messages in flight")
-        self._sent.append((last, size))
-        self._bytes += size
+        self._last_indices.append(last)
 
     def free_to(self, index: int) -> None:
         """Release the messages acknowledged up to `index`."""
-        while self._sent and self._sent[0][0] <= index:
-            self._bytes -= self._sent.popleft()[1]
+        while self._last_indices and self._last_indices[0] <= index:
+            self._last_indices.popleft()
 
     def clear(self) -> None:
-        self._sent.clear()
-        self._bytes = 0
+        self._last_indices.clear()
 
 
+@dataclass(slots=True, eq=False)
 class FollowerProgress:
     """The leader's view of a follower.
 
@@ -55,41 +50,17 @@ class FollowerProgress:
     replication mode. `active` is whether the follower has responded since the last quorum check.
     """
 
-    __slots__ = (
-        "active",
-        "flow",
-        "inflights",
-        "learner",
-        "match",
-        "next",
-        "paused",
-        "pending_snapshot",
-        "sent_commit",
-    )
-
-    def __init__(
-        self, match: int, next_: int, inflights: Inflights, *, learner: bool = False, active: bool = False
-    ) -> None:
-        self.match = match
-        self.next = next_
-        self.sent_commit = 0
-        """The commit index last sent to the follower."""
-        self.flow = ReplicationMode.PROBE
-        self.pending_snapshot = 0
-        """The index of the snapshot being sent, or 0."""
-        self.active = active
-        self.paused = False
-        self.inflights = inflights
-        self.learner = learner
-
-    def copy(self) -> FollowerProgress:
-        """Return a copy that shares `inflights`."""
-        clone = FollowerProgress(
-            self.match, self.next, self.inflights, learner=self.learner, active=self.active
-        )
-        clone.sent_commit, clone.flow = self.sent_commit, self.flow
-        clone.pending_snapshot, clone.paused = self.pending_snapshot, self.paused
-        return clone
+    match: int
+    next: int
+    inflights: Inflights
+    learner: bool = False
+    active: bool = False
+    flow: ReplicationMode = ReplicationMode.PROBE
+    paused: bool = False
+    sent_commit: int = 0
+    """The commit index last sent to the follower."""
+    pending_snapshot: int = 0
+    """The index of the snapshot being sent, or 0."""
 
     def _reset_mode(self, flow: ReplicationMode) -> None:
         self.paused = False
@@ -121,12 +92,12 @@ class FollowerProgress:
         """Whether appends to this follower are suspended."""
         return self.paused or self.flow is ReplicationMode.SNAPSHOT
 
-    def record_sent(self, entries: int, size: int) -> None:
-        """Record an append of `entries` entries totalling `size` bytes."""
+    def record_sent(self, entries: int) -> None:
+        """Record an append of `entries` entries."""
         if self.flow is ReplicationMode.REPLICATE:
             if entries:
                 self.next += entries
-                self.inflights.add(self.next - 1, size)
+                self.inflights.add(self.next - 1)
             self.paused = self.inflights.full
         elif self.flow is ReplicationMode.PROBE:
             if entries:

@@ -20,7 +20,6 @@ from meshlab.simulate.raft.messages import (
     RaftSnapshot,
     count_encoded_bytes,
 )
-from meshlab.simulate.raft.reads import ReadState
 from meshlab.simulate.raft.state import RaftRole
 
 
@@ -40,7 +39,6 @@ class Ready:
 
     soft: SoftState | None
     hard: HardState | None
-    reads: tuple[ReadState, ...]
     entries: tuple[RaftEntry, ...]
     snapshot: RaftSnapshot | None
     committed: tuple[RaftEntry, ...]
@@ -84,7 +82,7 @@ class RawNode:
         member = self.member
         hard_state = self._reported_hard_state
         soft_state = self._reported_soft_state
-        if member.outbox or member.outbox_after_write or member.read_states:
+        if member.outbox or member.outbox_after_write:
             return True
         log = member.log
         unstable = log.unstable
@@ -132,7 +130,6 @@ class RawNode:
         batch = Ready(
             soft=soft_state if soft_state != self._reported_soft_state else None,
             hard=changed_hard_state,
-            reads=tuple(member.read_states),
             entries=entries,
             snapshot=snapshot,
             committed=committed_entries,
@@ -147,7 +144,6 @@ class RawNode:
         self._reported_soft_state = soft_state
         if batch.hard is not None:
             self._reported_hard_state = batch.hard
-        member.read_states = []
         member.outbox = []
         member.outbox_after_write = []
         member.log.unstable.accept_in_progress()

@@ -3,7 +3,6 @@
 from dataclasses import dataclass
 
 from meshlab.simulate.raft.messages import INFINITE_BYTES
-from meshlab.simulate.raft.reads import ReadRule
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,17 +34,14 @@ class RaftSettings:
     heartbeat: int = 1
     prevote: bool = False
     check_quorum: bool = False
-    reads: ReadRule = ReadRule.SAFE
+    lease_reads: bool = False
+    """Whether reads rely on the leader's lease, so that a follower must not forget its leader."""
     max_message: int = INFINITE_BYTES
     max_committed: int = 0
-    max_uncommitted: int = INFINITE_BYTES
     max_inflight: int = 2**31 - 1
     """The limit on unacknowledged append messages per follower."""
-    max_inflight_bytes: int = 0
-    """The same limit in bytes, or 0 for none."""
     asynchronous: bool = False
     """Whether storage work goes to append and apply threads as messages, so that writes can overlap."""
-    forwards_proposals: bool = True
     checks_changes: bool = True
     """Whether the leader ignores a membership change that conflicts with a pending one or the joint phase."""
     answers_stale: bool = False
@@ -60,5 +56,5 @@ class RaftSettings:
             )
         if self.max_inflight <= 0:
             raise ValueError(f"max_inflight must be at least 1, got {self.max_inflight}")
-        if self.reads is ReadRule.LEASE and not self.check_quorum:
+        if self.lease_reads and not self.check_quorum:
             raise ValueError("lease-based reads require check_quorum")

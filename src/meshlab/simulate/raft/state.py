@@ -13,11 +13,9 @@ from meshlab.simulate.raft.messages import (
     MessageType,
     RaftEntry,
     RaftMessage,
-    count_payload_bytes,
 )
 from meshlab.simulate.raft.progress import FollowerProgress, Inflights
 from meshlab.simulate.raft.quorum import VoteResult
-from meshlab.simulate.raft.reads import PendingReads, ReadState
 from meshlab.simulate.raft.settings import RaftSettings
 from meshlab.simulate.raft.storage import RaftStorage
 
@@ -38,7 +36,7 @@ class CampaignType(Enum):
 
 
 class ProposalDropped(Exception):
-    """A proposal was dropped: there is no leader, a transfer is in progress, or too much is uncommitted."""
+    """A proposal was dropped: there is no leader, or a transfer is in progress."""
 
     def __str__(self) -> str:
         return "raft proposal dropped"
@@ -103,11 +101,6 @@ class RaftMemberState:
         """The target of a leadership transfer in progress."""
         self.pending_change = 0
         """The log index that must be applied before another membership change is accepted."""
-        self.uncommitted_bytes = 0
-        self.reads = PendingReads()
-        self.early_reads: list[RaftMessage] = []
-        """Read requests that wait for the leader's first commit of its term."""
-        self.read_states: list[ReadState] = []
         self.outbox: list[RaftMessage] = []
         self.outbox_after_write: list[RaftMessage] = []
         self.switch_configuration(*restore(self.create_changer(), storage.snapshot().members))
@@ -167,7 +160,7 @@ class RaftMemberState:
         if not message.sender:
             message.sender = self.id
         kind = message.kind
-        if kind not in _VOTE_TYPES and kind is not MessageType.PROP and kind is not MessageType.READ_INDEX:
+        if kind not in _VOTE_TYPES and kind is not MessageType.PROP:
             message.term = self.term
         (self.outbox_after_write if kind in _TYPES_SENT_AFTER_WRITE else self.outbox).append(message)
 
@@ -183,8 +176,6 @@ class RaftMemberState:
         self.transferee = NOBODY
         self.votes = {}
         self.pending_change = 0
-        self.uncommitted_bytes = 0
-        self.reads = PendingReads()
 
     def become_follower(self, term: int, lead: int) -> None:
         self._reset(term)
@@ -215,7 +206,7 @@ class RaftMemberState:
         self.role = RaftRole.LEADER
         last_index = self.log.last_index
         for member, old_progress in self.followers.items():
-            inflights = Inflights(self.settings.max_inflight, self.settings.max_inflight_bytes)
+            inflights = Inflights(self.settings.max_inflight)
             self.followers[member] = FollowerProgress(
                 last_index if member == self.id else 0,
                 last_index + 1,
@@ -230,28 +221,14 @@ class RaftMemberState:
         if self.logger:
             self.emit(f"{self.id:x} became leader at term {self.term}")
 
-    def append(self, entries: tuple[RaftEntry, ...]) -> bool:
-        """Append entries as the leader. Return False if they would exceed the uncommitted size limit."""
+    def append(self, entries: tuple[RaftEntry, ...]) -> None:
+        """Append entries as the leader."""
         last_index = self.log.last_index
         indexed_entries = tuple(
             RaftEntry(self.term, last_index + offset, entry.data, entry.change)
             for offset, entry in enumerate(entries, 1)
         )
-        size = count_payload_bytes(indexed_entries)
-        if (
-            self.uncommitted_bytes > 0
-            and size > 0
-            and self.uncommitted_bytes + size > self.settings.max_uncommitted
-        ):
-            self.emit(
-                f"{self.id:x} appending new entries to log would exceed uncommitted entry size limit; "
-                "dropping proposal",
-                "WARN",
-            )
-            return False
-        self.uncommitted_bytes += size
         self.send(RaftMessage(MessageType.APP_RESP, to=self.id, index=self.log.append(indexed_entries)))
-        return True
 
     def try_commit(self) -> bool:
         """Commit the entries that a quorum has, and return whether the commit index advanced."""
@@ -309,10 +286,6 @@ class RaftMemberState:
                 )
             )  # fmt: skip
 
-    def handle_timeout_now(self) -> None:
-        """Start the election for a leadership transfer, skipping the pre-vote."""
-        self.try_campaign(CampaignType.TRANSFER)
-
     def record_vote(self, message: RaftMessage) -> VoteResult:
         """Record a vote and return the result so far."""
         granted = not message.reject
@@ -346,13 +319,8 @@ class RaftMemberState:
 
     def create_changer(self) -> ConfigChanger:
         """Return a changer for the current configuration. Using it does not modify the member."""
-        settings = self.settings
         return ConfigChanger(
-            self.configuration,
-            self.followers,
-            self.log.last_index,
-            settings.max_inflight,
-            settings.max_inflight_bytes,
+            self.configuration, self.followers, self.log.last_index, self.settings.max_inflight
         )
 
     def switch_configuration(self, configuration: RaftConfiguration, followers: Followers) -> Membership:

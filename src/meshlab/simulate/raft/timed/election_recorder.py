@@ -19,8 +19,8 @@ class ElectionRecorder:
     `step_down_reason` is reported when a leader steps down without seeing a higher term.
     """
 
-    def __init__(self, step_down_reason: str = "no response from a quorum") -> None:
-        self.step_down_reason = step_down_reason
+    def __init__(self) -> None:
+        self.step_down_reason = "no response from a quorum"
         self.leaderships: list[Leadership] = []
         self.log: list[ElectionEvent] = []
         self.leader_lost_at = 0.0

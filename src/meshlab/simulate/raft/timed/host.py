@@ -28,10 +28,6 @@ class RaftHost:
     - ``steady_leader``, ``steady_since``, ``steady_term``: the leader whose heartbeats are assumed to arrive without
       being simulated (see `quiescence`). ``last_contact`` is the time of the last simulated one.
     - ``responders``, ``last_response``: the followers assumed to respond, and when the others last responded.
-    - ``checkpoints``: (time, applied index) pairs used for compaction.
-
-    For hashicorp/raft only: ``in_startup`` is true until a leader is found, ``timer_end`` is the follower
-    timer's expiry, and ``lease_generation`` invalidates earlier lease countdowns.
     """
 
     member_id: int
@@ -59,11 +55,6 @@ class RaftHost:
     responders: set[int] = field(default_factory=set)
     last_response: dict[int, float] = field(default_factory=dict)
     lacks_quorum: bool = False
-    in_startup: bool = False
-    timer_end: float = 0.0
-    reconnecting_followers: set[int] = field(default_factory=set)
-    lease_generation: int = 0
-    checkpoints: list[tuple[float, int]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         self.boot(self.node)
@@ -131,12 +122,3 @@ class RaftHost:
         self.applied = entry.index
         self.storage.hard_state = self.member.hard_state
         self.node.sync_state()
-
-    def compact(self, index: int) -> None:
-        """Discard entries up to `index`, and save a snapshot for followers that still need them."""
-        if self.storage.first_index <= index < self.applied:
-            self.storage.compact(index)
-            term = self.storage.term(self.applied)
-            self.storage.save_snapshot(
-                RaftSnapshot(self.applied, term, self.member.configuration.to_membership())
-            )

@@ -13,10 +13,9 @@ from typing import Protocol
 
 from meshlab.simulate.raft.messages import MessageType, RaftEntry, RaftMessage
 from meshlab.simulate.raft.progress import ReplicationMode
-from meshlab.simulate.raft.quorum import VoteResult
 from meshlab.simulate.raft.settings import RaftSettings
 from meshlab.simulate.raft.state import RaftRole
-from meshlab.simulate.raft.timed.connectivity import Connectivity
+from meshlab.simulate.raft.timed.connectivity import Connectivity, could_win
 from meshlab.simulate.raft.timed.election_recorder import ElectionRecorder
 from meshlab.simulate.raft.timed.environment import RaftEnvironment
 from meshlab.simulate.raft.timed.host import RaftHost
@@ -29,7 +28,6 @@ class QuiescentGroup(Protocol):
     settings: RaftSettings
     tick: float
     """Seconds per tick."""
-    retention_s: float
     recorder: ElectionRecorder
     hosts: dict[int, RaftHost]
     links: Connectivity
@@ -40,7 +38,7 @@ class QuiescentGroup(Protocol):
     def on_leader_found(self, host: RaftHost) -> None: ...
     def advance_clock(self, host: RaftHost, now: float) -> None: ...
     def arm(self, host: RaftHost, now: float) -> None: ...
-    def disarm(self, host: RaftHost) -> None: ...
+    def cancel_alarm(self, host: RaftHost) -> None: ...
     def set_alarm(self, host: RaftHost, tick: int, action: Callable[[RaftHost, float], None]) -> None: ...
     def tick_leader(self, leader: RaftHost, now: float) -> None: ...
     def schedule_delivery(
@@ -107,7 +105,7 @@ def record_contact(group: QuiescentGroup, host: RaftHost, leader: RaftHost, now:
         host.steady_leader = leader
         host.steady_since = now
         host.steady_term = leader.member.term
-        group.disarm(host)
+        group.cancel_alarm(host)
         host.campaign_suspended = False
 
 
@@ -161,9 +159,8 @@ def update_responders(group: QuiescentGroup, leader: RaftHost, now: float) -> No
             leader.responders.discard(host.member_id)
             if group.settings.check_quorum:
                 leader.last_response[host.member_id] = _draw_last_response(group, leader, host, now)
-    voters = leader.member.configuration.voters
-    verdict = voters.tally({m: m in leader.responders or m == leader.member_id for m in voters.ids})
-    lacks_quorum = verdict is not VoteResult.WON
+    responders = [group.hosts[member_id] for member_id in leader.responders]
+    lacks_quorum = not could_win(leader, [leader, *responders])
     if lacks_quorum and not leader.lacks_quorum:
         group.recorder.leader_lost_at = now
     leader.lacks_quorum = lacks_quorum
@@ -185,13 +182,13 @@ def update_leader(group: QuiescentGroup, leader: RaftHost, now: float) -> None:
     group.advance_clock(leader, now)
     ticks_left = group.settings.election - member.election_elapsed
     if not leader.is_active:
-        group.disarm(leader)
+        group.cancel_alarm(leader)
     elif heartbeat_needed:
         group.set_alarm(leader, leader.last_tick + 1, group.tick_leader)
     elif (leader.lacks_quorum and group.settings.check_quorum) or member.transferee:
         group.set_alarm(leader, leader.last_tick + ticks_left, group.tick_leader)
     else:
-        group.disarm(leader)
+        group.cancel_alarm(leader)
 
 
 def _draw_last_response(group: QuiescentGroup, leader: RaftHost, host: RaftHost, now: float) -> float:
@@ -213,7 +210,7 @@ def mark_active(group: QuiescentGroup, leader: RaftHost, now: float) -> None:
             progress.active = True
 
 
-def apply_background_write(group: QuiescentGroup, now: float) -> None:
+def apply_background_write(group: QuiescentGroup) -> None:
     """Commit one entry for the routine writes since the last change, so that disconnected members fall behind.
 
     The entry goes straight into the logs, without messages. That equals real replication only if no other entry is
@@ -225,11 +222,9 @@ def apply_background_write(group: QuiescentGroup, now: float) -> None:
         in_sync = [host for host in group.hosts.values() if is_in_sync(leader, host)]
         writers = [leader, *in_sync]
         has_pending_work = any(host.node.has_ready for host in writers)
-        if has_pending_work or not _form_quorum(leader, writers):
+        if has_pending_work or not could_win(leader, writers):
             continue
         _replicate_directly(RaftEntry(leader.member.term, leader.member.log.last_index + 1), leader, writers)
-        for host in writers:
-            _compact_expired(group, host, now)
 
 
 def _is_idle_leader(host: RaftHost) -> bool:
@@ -241,26 +236,3 @@ def _is_idle_leader(host: RaftHost) -> bool:
     log = host.member.log
     is_fully_applied = log.applied == log.committed == log.last_index
     return is_fully_applied and not host.writing
-
-
-def _form_quorum(leader: RaftHost, hosts: list[RaftHost]) -> bool:
-    """Return whether some hosts are a quorum in the leader's configuration."""
-    member_ids = {host.member_id for host in hosts}
-    voters = leader.member.configuration.voters
-    return voters.tally({voter: voter in member_ids for voter in voters.ids}) is VoteResult.WON
-
-
-def _compact_expired(group: QuiescentGroup, host: RaftHost, now: float) -> None:
-    """Compact the entries that are older than the retention period."""
-    if group.retention_s == float("inf"):
-        return
-    host.checkpoints.append((now, host.applied))
-    expired_index = 0
-    while host.checkpoints:
-        applied_at, index = host.checkpoints[0]
-        if applied_at >= now - group.retention_s:
-            break
-        expired_index = index
-        del host.checkpoints[0]
-    if expired_index:
-        host.compact(expired_index)

@@ -63,10 +63,6 @@ class TimedGroup:
         The leader at time 0. If empty, a random electable member.
     fast_forward
         Ticks that a restarted member skips if it has an active peer.
-    retention_s
-        How long entries are retained for a lagging follower before it needs a snapshot.
-    snapshot_transfer_s
-        Seconds to send a snapshot, in addition to the message delay.
     """
 
     writes_first = False
@@ -84,16 +80,12 @@ class TimedGroup:
         leader: str = "",
         fast_forward: int = 0,
         phases: dict[str, float] | None = None,
-        retention_s: float = math.inf,
-        snapshot_transfer_s: float = 0.0,
     ) -> None:
         self.environment = environment
         self.settings = settings
         self.tick = tick
         self.rng = rng
         self.fast_forward = min(fast_forward, settings.election - 1)
-        self.retention_s = retention_s
-        self.snapshot_transfer_s = snapshot_transfer_s
         self.queue = ActionQueue()
         self.recorder = ElectionRecorder()
         self.hosts: dict[int, RaftHost] = {}
@@ -169,7 +161,7 @@ class TimedGroup:
 
     def _apply_environment(self, now: float) -> None:
         if now > 0:
-            quiescence.apply_background_write(self, now)
+            quiescence.apply_background_write(self)
         self.dirty = True
         self.links.refresh(self.environment, now)
         for host in self.hosts.values():
@@ -182,7 +174,7 @@ class TimedGroup:
             if frozen and not host.frozen:
                 self.advance_clock(host, now)
                 host.frozen = True
-                self.disarm(host)
+                self.cancel_alarm(host)
             elif host.frozen and not frozen:
                 self._resume(host, now)
         self.links.invalidate()
@@ -207,7 +199,7 @@ class TimedGroup:
                     self.schedule_delivery(host, successor, message, arrival)
         host.up = False
         host.incarnation += 1
-        self.disarm(host)
+        self.cancel_alarm(host)
         host.writing = host.campaign_suspended = False
         host.backlog.clear()
         host.steady_leader = None
@@ -373,13 +365,13 @@ class TimedGroup:
             or member.role is RaftRole.LEADER
             or not member.promotable
         ):
-            self.disarm(host)
+            self.cancel_alarm(host)
             return
         self.advance_clock(host, now)
         ticks_left = max(1, member.timeout - member.election_elapsed)
         self.set_alarm(host, host.last_tick + ticks_left, self._handle_election_timeout)
 
-    def disarm(self, host: RaftHost) -> None:
+    def cancel_alarm(self, host: RaftHost) -> None:
         host.alarm_generation += 1
         host.due_tick = _NO_ALARM
 
@@ -439,16 +431,10 @@ class TimedGroup:
         host = self.hosts.get(message.to)
         if host is None or not host.up or not self.links.reaches(sender, host):
             return
-        # A follower that is in sync needs no simulated heartbeat, unless the heartbeat confirms a read.
-        if (
-            message.kind is MessageType.HEARTBEAT
-            and not message.context
-            and quiescence.is_in_sync(sender, host)
-        ):
+        # A follower that is in sync needs no simulated heartbeat.
+        if message.kind is MessageType.HEARTBEAT and quiescence.is_in_sync(sender, host):
             return
         arrival = now + self.environment.delay(sender.name, host.name, now)
-        if message.kind is MessageType.SNAP:
-            arrival += self.snapshot_transfer_s
         pair = (sender.member_id, host.member_id)
         arrival = self._last_arrival[pair] = max(arrival, self._last_arrival.get(pair, 0.0))
         self.queue.add(arrival, self._make_delivery(sender, host, message))
@@ -513,7 +499,7 @@ class TimedGroup:
             if is_new_role_or_term:
                 host.campaign_suspended = False
                 if role is not role_before or not self.timer_survives_term:
-                    self.disarm(host)
+                    self.cancel_alarm(host)
                 if role is RaftRole.LEADER:
                     host.steady_leader = None
                     host.responders.clear()
