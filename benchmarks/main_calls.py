@@ -3,6 +3,7 @@
 The design has three chains in three sites, with proxies, retries and a daily cycle; `--seed` draws a random one.
 A Python call includes printing its result. It runs in a fork of a process that has made the calls on another design,
 so it imports little and finds no result in a cache. A command includes its start. Simulations have 10 replicates.
+Two measurements use no generated design: the start-up, and the post-mortem report of the bundled `lost-site` evidence.
 
 Targets in CPU seconds for Python: 1 with 6 workers; with 60, 2 for `availability`, `check` and `compare`, and 4 for
 `report`. The first `chains()` of a new process should take 1.5 with 6 workers.
@@ -36,6 +37,7 @@ SPEC, CHANGED_SPEC = "cluster.yaml", "changed.yaml"
 SITE = "site-1"
 CRASH = f"horizon: 1h\nfaults: [{{at: 10m, fail: {SITE}, for: 20m}}]\n"
 FIRST_CHAINS = f"import meshlab; print(meshlab.load({SPEC!r}).chains())"
+EVIDENCE = Path(__file__).parents[1] / "data" / "examples" / "lost-site"
 
 
 class Designs(NamedTuple):
@@ -142,6 +144,31 @@ def measure_design(
     return rows
 
 
+def write_post_mortem(path: str, evidence: str = "lost-site") -> Path:
+    return meshlab.load_incident(evidence, cluster="hardened").report(path)
+
+
+def measure_start_up(limit_s: int) -> list[Row]:
+    return [
+        measure_row("import meshlab", partial(run_python, "-c", "import meshlab"), limit_s),
+        measure_row("meshlab --help", partial(run_python, "-m", "meshlab", "--help"), limit_s),
+    ]
+
+
+def measure_post_mortem(limit_s: int) -> list[Row]:
+    """Time the report from the raw evidence on. The command line first imports that into a folder."""
+    meshlab_incident = partial(run_python, "-m", "meshlab", "incident")
+    ingest = partial(meshlab_incident, "ingest", str(EVIDENCE), "--spec", "hardened", "-o", "night")
+    report = partial(meshlab_incident, "night", "--report", "command.html")
+    with tempfile.TemporaryDirectory() as folder, chdir(folder):
+        write_post_mortem("warm-up.html", "lost-replica")
+        return [
+            measure_row("load_incident().report()", partial(write_post_mortem, "python.html"), limit_s),
+            measure_row("meshlab incident ingest", ingest, limit_s),
+            measure_row("meshlab incident --report", report, limit_s),
+        ]
+
+
 def warm_up(names: list[str]) -> None:
     """Import what the calls need, with a design whose chain has other rates than the measured ones."""
     cluster = three_site_design(2, seed=1).remove("solana").update("ethereum", requests_per_second=100)
@@ -165,6 +192,8 @@ def measure(options: argparse.Namespace) -> list[Document]:
         for workers in options.workers
         for row in measure_design(build(workers), options.calls, commands, options.limit)
     ]
+    if options.calls == list(CALLS):
+        rows += measure_start_up(options.limit) + measure_post_mortem(options.limit)
     return [{"benchmark": "main_calls", "rows": rows}]
 
 
