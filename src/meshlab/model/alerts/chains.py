@@ -3,7 +3,7 @@
 import csv
 import json
 from collections.abc import Iterator, Sequence
-from functools import partial
+from functools import cache, partial
 from typing import Any, NamedTuple
 
 from meshlab.base.distribution import Distribution
@@ -81,6 +81,7 @@ def _list_recorded(topology: Topology, *workloads: str) -> list[str]:
     return [f"meshlab:replica_{series}{selector}" for series in ("info", "height", "synced", "has_synced")]
 
 
+@cache
 def _read_parameter(role: str, name: str) -> _Parameter:
     """Return the median and the upper end of the range of a chain's bundled parameter."""
     rows = csv.reader(read_bundled_csv("parameters.csv").splitlines())

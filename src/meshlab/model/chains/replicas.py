@@ -229,6 +229,7 @@ def iter_replicas(
         workload if name == workload.name else topology.workload(name)
         for name in topology.platform.list_service_members(workload.name)
     ]
+    folder = find_files_folder(topology.origin)
     for machine in dict.fromkeys(workload.machines):
         yield ChainReplica(
             workload,
@@ -236,7 +237,7 @@ def iter_replicas(
             machine=machine,
             volumes=_list_volumes(topology, workload, machine),
             address=_find_peer_address(topology, workload, machine),
-            spec_folder=find_files_folder(topology.origin),
+            spec_folder=folder,
             versions=topology.versions,
             monitoring=topology.monitoring,
             proxy=next((member.proxy for member in members if member.proxy), None),

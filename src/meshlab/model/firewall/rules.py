@@ -17,6 +17,7 @@ from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.clients import get_deployment
 from meshlab.model.profiles.deployment import ApiPort
 from meshlab.model.topology import Topology
+from meshlab.model.topology_cache import cache_per_topology
 
 _KUBELET_PORT = 10250
 LAST_PORT = 65535
@@ -124,11 +125,20 @@ def _list_possible_apis(workload: Workload) -> list[ApiPort]:
 
 
 def _list_served_apis(topology: Topology, workload: Workload) -> Sequence[ApiPort]:
-    try:
-        return next(iter_replicas(topology, workload)).endpoints
-    except UnsupportedChainSettings, InputError:
-        # A plan refuses these settings. A review assumes every API.
-        return _list_possible_apis(workload)
+    """Every machine of a chain asks for these. They are cached unless they depend on files, which can change."""
+    known = _get_served_apis(topology)
+    if workload.files or workload not in known:
+        try:
+            known[workload] = next(iter_replicas(topology, workload)).endpoints
+        except UnsupportedChainSettings, InputError:
+            # A plan refuses these settings. A review assumes every API.
+            known[workload] = _list_possible_apis(workload)
+    return known[workload]
+
+
+@cache_per_topology
+def _get_served_apis(topology: Topology) -> dict[Workload, Sequence[ApiPort]]:
+    return {}
 
 
 def uses_host_network(workload: Workload) -> bool:

@@ -73,7 +73,8 @@ def _build_rule_documents(rules: Iterable[FirewallRule]) -> list[Document]:
 
 def blocks_by_default(documents: Iterable[Document]) -> bool:
     """Return whether the default action of these validated documents is ``block``."""
-    return any(document.get("ingress") == "block" for document in _merge(documents))
+    defaults = (document for document in documents if document.get("kind") == _DEFAULT_ACTION)
+    return any(document.get("ingress") == "block" for document in _merge(defaults))
 
 
 def read_allowed_traffic(documents: Iterable[Document]) -> list[FirewallRule] | None:

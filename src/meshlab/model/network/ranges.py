@@ -74,6 +74,11 @@ class AddressSet:
 
 def subtract_networks(networks: Iterable[str], removed: Iterable[str]) -> tuple[str, ...]:
     """Return the parts of some CIDRs that are in none of the `removed` ones."""
+    return _subtract_networks(tuple(networks), tuple(removed))
+
+
+@lru_cache(maxsize=1024)
+def _subtract_networks(networks: tuple[str, ...], removed: tuple[str, ...]) -> tuple[str, ...]:
     holes = AddressSet(removed)
     return tuple(part for cidr in networks for part in holes.list_missing(cidr))
 
@@ -112,6 +117,7 @@ def _count_public(cidrs: Iterable[str], version: int) -> int:
     return AddressSet([*_NOT_PUBLIC, *cidrs]).count(version) - AddressSet(_NOT_PUBLIC).count(version)
 
 
+@lru_cache(maxsize=1024)
 def is_internet(*sources: str) -> bool:
     """Return whether the sources together admit a sixteenth or more of the addresses of the internet."""
     return bool(select_internet(sources))

@@ -73,18 +73,18 @@ def make_attempt(
 ) -> Attempt:
     """Return what happens to an attempt that picks one of `routes`. Their shares need not add up to 1."""
     attempt = Attempt(origin)
-    room = _weigh_routes(routes, backlogs)
-    rejected, total_room = _compute_all_full(routes, backlogs), sum(room)
+    weights = _weigh_routes(routes, backlogs)
+    rejected, total_weight = _compute_all_full(routes, backlogs), sum(weights)
     # The share that each route gets from all tries of the proxy, and from the latest one.
-    sent = latest = [(1 - rejected) * part / total_room for part in room]
-    # A replica that fails every request always has room, but a retry needs another one.
+    sent = latest = [(1 - rejected) * part / total_weight for part in weights]
+    # A replica that fails every request is never full, but a retry needs another one.
     answering = [route for route in routes if route.errors < 1]
-    retries = proxy_retries if answering else 0
-    for _ in range(retries):
+    can_retry = answering and any(route.errors for route in routes)
+    for _ in range(proxy_retries if can_retry else 0):
         others_full = _compute_all_full(answering, backlogs)
         errors = [share * route.errors for route, share in zip(routes, latest, strict=True)]
         rejected += others_full * sum(errors)
-        latest = [(1 - others_full) * share for share in _redirect(routes, errors, room)]
+        latest = [(1 - others_full) * share for share in _redirect(routes, errors, weights)]
         sent = [earlier + share for earlier, share in zip(sent, latest, strict=True)]
     attempt.fail_at_once(REJECTED, rejected)
     for route, share, last_share in zip(routes, sent, latest, strict=True):
@@ -125,22 +125,25 @@ def _compute_all_full(routes: Sequence[Route], backlogs: Mapping[str, Backlog]) 
     for chance, replicas in sorted((_get_full_chance(route, backlogs), route.replicas) for route in routes):
         all_full *= math.pow(chance, (count + replicas) ** _INDEPENDENCE - count**_INDEPENDENCE)
         count += replicas
+        if not all_full:
+            break
     return all_full
 
 
-def _redirect(routes: Sequence[Route], errors: Sequence[float], room: Sequence[float]) -> list[float]:
-    """Divide the errors of each replica among the others by their room. The only replica gets its own again."""
+def _redirect(routes: Sequence[Route], errors: Sequence[float], weights: Sequence[float]) -> list[float]:
+    """Divide the errors of each replica among the others by their weights. The only replica gets its own again."""
     counts = [route.replicas for route in routes]
     if counts == [1]:
         return list(errors)
-    total_room = sum(room)
-    per_room = [
-        share / max(total_room - part / count, 1e-12)
-        for share, part, count in zip(errors, room, counts, strict=True)
+    total_weight = sum(weights)
+    per_weight = [
+        share / max(total_weight - part / count, 1e-12)
+        for share, part, count in zip(errors, weights, counts, strict=True)
     ]
-    total = sum(per_room)
+    total = sum(per_weight)
     return [
-        part * max(total - own / count, 0.0) for part, own, count in zip(room, per_room, counts, strict=True)
+        part * max(total - own / count, 0.0)
+        for part, own, count in zip(weights, per_weight, counts, strict=True)
     ]
 
 
@@ -163,5 +166,5 @@ def _pass_queues(attempt: Attempt, route: Route, share: float, backlogs: Mapping
             timeout = humanize_duration(replica.server.timeout_s)
             attempt.time_out(f"the client times out after {timeout}", share * late)
     if served := share * (1 - late):
-        passed = tuple(backlogs[queue] for queue in route.queues)
+        passed = tuple(map(backlogs.__getitem__, route.queues))
         attempt.outcomes[Outcome(attempt.origin, path=route.path, backlogs=passed)] += served

@@ -112,7 +112,9 @@ class RequestCourse:
         periods = chain.follow(timeline)
         last = periods[-1]
         shares = [(period, chain.compute_failed_fraction(period)) for period in periods]
-        failing = [(period, share) for period, share in shares if self._is_failing(period)]
+        failing = [
+            (period, share) for period, share in shares if classify_failed_share(share) is not State.UP
+        ]
         recovered_s = failing[-1][0].end_s if failing else 0.0
         # A queue that still grows at the horizon may not yet fail anything.
         is_too_small = self._is_failing(chain.settle_routing(last.routing))

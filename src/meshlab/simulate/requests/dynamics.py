@@ -73,8 +73,9 @@ class QueueDynamics:
         def complete(route: Route) -> Route:
             if not route.path:
                 return route
+            probe = self._probes.get(route.machine)
             late = self._estimate_timeout_share(route.path, routing.servers[route.queues[-1]])
-            return route._replace(probe=self._probes.get(route.machine), network_late=late)
+            return route._replace(probe=probe, network_late=late) if probe or late else route
 
         return replace(routing, routes=tuple(tuple(map(complete, routes)) for routes in routing.routes))
 

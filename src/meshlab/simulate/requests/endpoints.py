@@ -147,9 +147,10 @@ class ServiceInstant(ABC):
                 views=(), outage=f"{self.service.main.name} is unavailable", traffic=self.get_traffic()
             )
         failed_links = frozenset(link.name for link in self._links if not self.works(link))
-        views = tuple(
-            self._build_outside_view(o, proxied) if o.is_outside else self._build_view(o) for o in origins
-        )
+        # Outside users differ only in how soon they leave a failed site.
+        outside = {origin.failover_s: origin for origin in origins if origin.is_outside}
+        outside_views = {key: self._build_outside_view(origin, proxied) for key, origin in outside.items()}
+        views = tuple(outside_views[o.failover_s] if o.is_outside else self._build_view(o) for o in origins)
         return ServiceState(
             views,
             failed_links=failed_links,

@@ -141,11 +141,9 @@ class ChainRequests:
             proxy=None if demand.without_proxy else callers.proxy,
         )
         self._replicas = get_replica_settings(service, self.load)
-        self.servers = {
-            machine: self._build_server(self._replicas[member.name])
-            for member in service.workloads
-            for machine in member.machines
-        }
+        self.servers: dict[str, Server] = {}
+        for member in service.workloads:
+            self.servers |= dict.fromkeys(member.machines, self._build_server(self._replicas[member.name]))
         payload_bytes = demand.payload_bytes or _get_payload(service)
         self.message_bits = _count_bits(payload_bytes)
         self._router = Router(
@@ -168,7 +166,8 @@ class ChainRequests:
         self._avoidance = Avoidance(callers, self._replicas[self.name].service_time.mean)
         self._route = cache_calls(self._build_routing)
         self._find_fullest_queue = cache_calls(self._compute_fullest_queue)
-        self._list_outcomes = cache_calls(list_outcomes)
+        self._list_outcomes = cache_calls(partial(list_outcomes, callers=callers))
+        self._get_failed_fraction = cache_calls(self._sum_failures)
         self._follow_failover = cache_calls(self._list_failover_periods)
         self._samples: dict[Hashable, Samples] = {}
         self._levels: dict[float, ChainRequests] = {}
@@ -283,7 +282,7 @@ class ChainRequests:
 
     def list_outcomes(self, period: Period) -> Outcomes:
         """Return what happens to the requests of each origin."""
-        return self._list_outcomes(period.step, period.lost, self.callers)
+        return self._list_outcomes(period.step, period.lost)
 
     def count_failures(self, period: Period, weights: Sequence[float] | None = None) -> dict[str, float]:
         """Return the share of the requests that fails, by cause. `weights` replaces the shares of the origins."""
@@ -301,7 +300,11 @@ class ChainRequests:
 
     def compute_failed_fraction(self, period: Period, weights: Sequence[float] | None = None) -> float:
         """Return the share of the requests that fails."""
-        return min(round(sum(self.count_failures(period, weights).values()), 12), 1.0)
+        return self._get_failed_fraction(period.step, period.lost, tuple(weights or ()))
+
+    def _sum_failures(self, step: Step, lost: tuple[float, ...], weights: tuple[float, ...]) -> float:
+        causes = self.count_failures(Period(0.0, math.inf, step, lost), weights)
+        return min(round(sum(causes.values()), 12), 1.0)
 
     def choose_outcomes(self, period: Period, weights: Sequence[float], picks: Samples) -> NDArray[np.intp]:
         """Return the position in `list_outcomes` of each request, given numbers between 0 and 1."""

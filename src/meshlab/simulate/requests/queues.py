@@ -42,10 +42,15 @@ this share of the timeout. Both are fitted to simulations of single requests."""
 
 
 class _Quantiles(NamedTuple):
-    """Probabilities that are dense in both tails, and the share of the distribution that each stands for."""
+    """Probabilities that are dense in both tails, and the share of the distribution that each stands for.
+
+    `lower_tails` and `upper_tails` are the negative logarithms of the chances to be below and above each quantile.
+    """
 
     levels: Array
     weights: Array
+    lower_tails: Array
+    upper_tails: Array
 
 
 @cache
@@ -53,7 +58,8 @@ def _get_quantiles(count: int = 129, max_logit: float = 10.0) -> _Quantiles:
     import numpy as np
 
     levels = 1 / (1 + np.exp(-np.linspace(-max_logit, max_logit, count)))
-    return _Quantiles(levels, np.diff(np.concatenate(([0.0], (levels[1:] + levels[:-1]) / 2, [1.0]))))
+    weights = np.diff(np.concatenate(([0.0], (levels[1:] + levels[:-1]) / 2, [1.0])))
+    return _Quantiles(levels, weights, -np.log(levels), -np.log(1 - levels))
 
 
 class _Cells(NamedTuple):
@@ -130,6 +136,10 @@ class Server:
     drops_abandoned: bool = True
     max_in_flight: float = math.inf
 
+    def __hash__(self) -> int:
+        # Every cached queue is looked up by its server, and hashing the distribution takes longer than the lookup.
+        return hash(self.limit)
+
     @cached_property
     def work(self) -> WorkTable:
         return _tabulate_work(self.service_time if self.service_time.mean else _MIN_WORK)
@@ -158,6 +168,12 @@ class Server:
         """The length at which `max_in_flight` is reached. In order, that measures work rather than requests."""
         waiting = self.max_in_flight - max(self.workers, 1.0) if self.workers < math.inf else math.inf
         return waiting if self.shares_cpu else waiting * self.full_speed / self.capacity
+
+    def get_in_time_when_idle(self, time_s: float) -> float:
+        """Return the share of the requests whose work takes at most some time."""
+        import numpy as np
+
+        return float(np.interp(time_s, self.work.seconds, self.work.below))
 
     def get_allowed_work(self, lengths: Array, time_s: Array | float) -> Array:
         """Return the most work that is finished within a time."""
@@ -254,15 +270,6 @@ class Backlog:
             is_busy and self.delay_s > _NOTICEABLE_SHARE * self.server.timeout_s
         )
 
-    def compute_delayed_share(self, time_s: float) -> float:
-        """Return the share that takes longer than a time, among the requests that would not on an idle server."""
-        import numpy as np
-
-        server = self.server
-        in_time = server.get_in_time(self.lengths, time_s)
-        when_idle = server.get_in_time(np.zeros(1), time_s)[0]
-        return max(1 - float(_get_quantiles().weights @ in_time / when_idle), 0.0) if when_idle else 0.0
-
     def sample_served(self, length_picks: Array, work_picks: Array) -> tuple[Array, Array]:
         """Return the wait and the work of requests that are answered in time, given numbers between 0 and 1."""
         import numpy as np
@@ -279,6 +286,14 @@ class Backlog:
         return wait, work
 
 
+@lru_cache(maxsize=256)
+def compute_delayed_share(backlog: Backlog, time_s: float) -> float:
+    """Return the share that takes longer than a time, among the requests that would not on an idle server."""
+    in_time = backlog.server.get_in_time(backlog.lengths, time_s)
+    when_idle = backlog.server.get_in_time_when_idle(time_s)
+    return max(1 - float(_get_quantiles().weights @ in_time / when_idle), 0.0) if when_idle else 0.0
+
+
 def _count_failures(server: Server, rate: float, lengths: Array, weights: Array, felt: Array) -> _Failures:
     """Return the averages over `lengths`. A request that finds one of them is slowed down as by its `felt` length."""
     admitted = weights * server.get_admitted(lengths, rate)
@@ -293,7 +308,7 @@ def _compute_idle_odds(workers: float, busy: float) -> float:
     import numpy as np
 
     factors = (workers - np.arange(min(math.ceil(workers), _MAX_ERLANG_TERMS))) / busy
-    return float(np.exp(np.minimum(np.cumsum(np.log(factors)), 600.0)).sum())
+    return float(np.exp(np.minimum(np.log(factors).cumsum(), 600.0)).sum())
 
 
 @lru_cache(maxsize=4096)
@@ -310,10 +325,10 @@ def settle_queue(server: Server, rate: float) -> Backlog:
         # Nothing bounds this queue, so every overload has the same steady state.
         return settle_queue(server, 2 * server.capacity)
     bounds, widths, lengths = _divide_lengths(server.find_edge(utilisation))
-    taken = np.broadcast_to(server.get_taken(lengths, rate), lengths.shape)
+    taken = np.full(len(lengths), server.get_taken(lengths, rate))
     # The density is exponential within each cell. Its logarithm is shifted, so that nothing overflows.
     rises = (utilisation * taken[1:] - 1) * widths
-    heights = np.concatenate(([0.0], np.cumsum(rises)))
+    heights = np.concatenate(([0.0], rises.cumsum()))
     heights -= heights.max()
     drops = np.maximum(np.abs(rises), 1e-12)
     cells = np.exp(np.maximum(heights[:-1], heights[1:])) * widths * -np.expm1(-drops) / drops
@@ -321,7 +336,7 @@ def settle_queue(server: Server, rate: float) -> Backlog:
     # A length of 0 has a weight of its own, for the times at which a worker is free.
     empty = math.exp(heights[0]) * _compute_idle_odds(workers, utilisation * workers * taken[0])
     weights = np.concatenate(([empty], cells)) / (empty + cells.sum())
-    quantiles = np.interp(levels, np.cumsum(weights), bounds)
+    quantiles = np.interp(levels, weights.cumsum(), bounds)
     return Backlog(
         server, quantiles, *_count_failures(server, rate, lengths, weights, lengths), is_steady=True
     )
@@ -330,13 +345,11 @@ def settle_queue(server: Server, rate: float) -> Backlog:
 @lru_cache(maxsize=4096)
 def advance_queue(backlog: Backlog, server: Server, rate: float, seconds: float) -> Backlog:
     """Return a backlog after some seconds at `rate`. The `server` may have become slower or faster."""
-    import numpy as np
-
     steady = settle_queue(server, rate)
     if backlog is steady or math.isinf(seconds) or math.isinf(server.capacity):
         return steady
     lengths = _move(backlog.lengths, steady, rate, seconds)
-    if np.array_equal(lengths, steady.lengths):
+    if (lengths == steady.lengths).all():
         return steady
     felt = lengths
     if server.shares_cpu:
@@ -354,14 +367,16 @@ def _move(lengths: Array, steady: Backlog, rate: float, seconds: float) -> Array
     """Return the quantiles of a length after they have moved towards the steady ones for some seconds."""
     import numpy as np
 
-    server, levels = steady.server, _get_quantiles().levels
+    server, quantiles = steady.server, _get_quantiles()
     gaps = steady.lengths - lengths
-    direction = np.sign(gaps)
+    direction, distances = np.sign(gaps), np.abs(gaps)
     scale = server.get_speed(lengths) * seconds
     drifted = scale * direction * (rate / server.capacity * server.get_taken(lengths, rate) - 1)
     # By diffusion alone, a quantile's squared distance from a wall grows in proportion to the time.
-    from_wall = np.minimum(lengths, np.abs(gaps))
-    tails = -np.log(np.where(gaps > 0, 1 - levels, levels))
-    diffused = np.sqrt(from_wall**2 + 2 * scale * tails) - from_wall
+    from_wall = np.minimum(lengths, distances)
+    tails = np.where(gaps > 0, quantiles.upper_tails, quantiles.lower_tails)
+    diffused = np.sqrt(from_wall * from_wall + 2 * scale * tails) - from_wall
     moves = np.maximum(drifted, diffused)
-    return np.sort(np.where(moves < np.abs(gaps), lengths + direction * moves, steady.lengths))
+    moved = np.where(moves < distances, lengths + direction * moves, steady.lengths)
+    moved.sort()
+    return moved

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from meshlab.simulate.requests.queues import compute_delayed_share
 from meshlab.simulate.requests.routes import Route
 
 if TYPE_CHECKING:
@@ -62,7 +63,7 @@ class Readiness:
         removed, progress = set(self.removed & probed.keys()), {}
         overdue_s = 0.0
         for machine, (probe, backlog) in probed.items():
-            late = backlog.compute_delayed_share(probe.timeout_s)
+            late = compute_delayed_share(backlog, probe.timeout_s)
             wait_s = _compute_return_s(probe, late) if machine in removed else _compute_removal_s(probe, late)
             if math.isinf(wait_s):
                 continue

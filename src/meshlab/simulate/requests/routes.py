@@ -14,13 +14,14 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
+from functools import cache, lru_cache, partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model import Distribution
 from meshlab.model.health.shortages import get_chain_shortages
 from meshlab.model.network.internet import get_internet_routes
 from meshlab.model.tables.loading import load_latency_table
+from meshlab.model.topology_cache import cache_per_topology
 from meshlab.simulate.paths.network import compute_hop_bandwidth, get_tunnel_rate
 from meshlab.simulate.requests.queues import Server
 
@@ -153,13 +154,8 @@ class Router:
         for load in get_chain_shortages(topology).loads:
             if load.quantity == "uplink":
                 self._peer_traffic[load.subject] += sum(need.traffic for need in load.needs)
-        # The first machine of each place and network rate stands for the others, so that they share a `Path`.
-        link_ends = {end for link in topology.links for end in (link.a, link.b)}
-        alike: dict[tuple[str, float], str] = {}
-        self._representatives = {
-            m.name: alike.setdefault((m.name if m.name in link_ends else m.place, m.network_rate), m.name)
-            for m in topology.machines
-        }
+        self._representatives = _find_representatives(topology)
+        self._sites = {machine.name: machine.site for machine in topology.machines}
 
     def route(self, state: ServiceState, peak_rate: float, kept: Connections = ()) -> Routing:
         """Return where the requests go. The `kept` connections move only if their replica has left the Service."""
@@ -192,14 +188,11 @@ class Router:
                 weights[index] *= total / calling if views[index].is_calling else 0.0
         return tuple(weights)
 
-    def _get_site(self, machine: str) -> str:
-        return self._topology.machine(machine).site
-
     def _spread(
         self, endpoints: Sequence[Endpoint], site_shares: Mapping[str, float] | None
     ) -> dict[str, float]:
         """Return the share of an origin's new connections that each machine gets."""
-        sites = {endpoint.machine: self._get_site(endpoint.machine) for endpoint in endpoints}
+        sites = {endpoint.machine: self._sites[endpoint.machine] for endpoint in endpoints}
         if site_shares is None:
             return {machine: 1 / len(sites) for machine in sites}
         # A proxy passes the share of a removed replica on to all others. That must not change the shares of the sites.
@@ -232,7 +225,7 @@ class Router:
             replica = f"{self._name}'s replica on {machine}"
             server = _slow_down(self._replicas[machine], state.traffic.get_slowdown(machine))
             limit = min(servers.get(replica, server).limit, port_limit)
-            servers[replica] = server if limit == server.limit else replace(server, limit=limit)
+            servers[replica] = server if limit == server.limit else _limit_rate(server, limit)
             failure, errors = f"{replica} returns errors", state.traffic.get_error_share(machine)
             routes.append(Route(share, machine, failure, errors, path=path, queues=(*channels, replica)))
         return tuple(routes)
@@ -245,7 +238,7 @@ class Router:
         machine_bps = self._get_machine_rate(machine, through_tunnel=bool(client))
         delay_s, loss = endpoint.delay_s, endpoint.loss
         if not client:
-            site = self._get_site(machine)
+            site = self._sites[machine]
             delay_s, loss = (
                 2 * state.traffic.get_internet_latency(site),
                 state.traffic.get_internet_loss(site),
@@ -270,12 +263,12 @@ class Router:
 
     def _find_channels(self, state: ServiceState, client: str, machine: str) -> dict[str, float]:
         """Return the bits per second that requests get on each uplink and link between sites, if that is limited."""
-        site = self._get_site(machine)
+        site = self._sites[machine]
         if not client:
             channels = {f"the uplink of {site}": self._share_uplink(state, site, self._internet.hops[site])}
-        elif self._get_site(client) != site and (link := self._topology.link_between(client, machine)):
+        elif self._sites[client] != site and (link := self._topology.link_between(client, machine)):
             channels = {f"link {link.name}": link.bandwidth or math.inf}
-            for end in (self._get_site(client), site):
+            for end in (self._sites[client], site):
                 if (uplinks := self._internet.stated_uplinks[end]) in self._internet.list_transit_hops(link):
                     channels[f"the uplink of {end}"] = self._share_uplink(state, end, [uplinks])
         else:
@@ -309,28 +302,27 @@ class Router:
         delays: dict[int, dict[str, float]] = {}
         demand: dict[int, float] = {}
         capacities: dict[str, float] = {}
+        estimate_capacities = cache(partial(self._estimate_site_capacities, state))
         for index, origin in enumerate(self._origins):
             if not (origin.is_outside and state.views[index].endpoints):
                 continue
             listed = [endpoint for endpoint in state.views[index].endpoints if not endpoint.is_removed]
-            replicas[index] = Counter(self._get_site(endpoint.machine) for endpoint in listed)
+            replicas[index] = Counter(self._sites[endpoint.machine] for endpoint in listed)
             delays[index] = {site: delay.quantile(0.5) for site, delay in origin.delays}
             # The shares of an idle Service are those of a very low rate.
             demand[index] = max(weights[index] * rate, 1e-9)
-            capacities |= self._estimate_site_capacities(state, listed)
+            capacities |= estimate_capacities(tuple(endpoint.machine for endpoint in listed))
         total_capacity = sum(capacities.values()) or math.inf
         level = max(load_latency_table()["site-overflow"].mid, sum(demand.values()) / total_capacity)
-        room = {site: level * capacity for site, capacity in capacities.items()}
-        sent = _fill_sites(demand, delays, replicas, room)
+        free = {site: level * capacity for site, capacity in capacities.items()}
+        sent = _fill_sites(demand, delays, replicas, free)
         return {index: _normalise(sent[index], replicas[index]) for index in demand}
 
-    def _estimate_site_capacities(
-        self, state: ServiceState, endpoints: Sequence[Endpoint]
-    ) -> dict[str, float]:
+    def _estimate_site_capacities(self, state: ServiceState, listed: Sequence[str]) -> dict[str, float]:
         """Return the requests per second that each site can take, if all its listed replicas serve."""
         machines = defaultdict(list)
-        for endpoint in endpoints:
-            machines[self._get_site(endpoint.machine)].append(endpoint.machine)
+        for machine in listed:
+            machines[self._sites[machine]].append(machine)
         capacities = {}
         for site, names in machines.items():
             slowest_bps = min(self._get_machine_rate(name, through_tunnel=False) for name in names)
@@ -339,6 +331,17 @@ class Router:
             replica_limit = len(names) * min(self._replicas[name].capacity for name in names)
             capacities[site] = min(replica_limit, network_limit)
         return capacities
+
+
+@cache_per_topology
+def _find_representatives(topology: Topology) -> dict[str, str]:
+    """The first machine of each place and network rate stands for the others, so that they share a `Path`."""
+    link_ends = {end for link in topology.links for end in (link.a, link.b)}
+    alike: dict[tuple[str, float], str] = {}
+    return {
+        m.name: alike.setdefault((m.name if m.name in link_ends else m.place, m.network_rate), m.name)
+        for m in topology.machines
+    }
 
 
 def _build_dead_route(share: float, endpoint: Endpoint) -> Route:
@@ -350,6 +353,12 @@ def _build_dead_route(share: float, endpoint: Endpoint) -> Route:
         is_silent=endpoint.is_silent,
         is_removed=endpoint.is_removed,
     )
+
+
+@lru_cache(maxsize=256)
+def _limit_rate(server: Server, limit: float) -> Server:
+    """Equal replicas get one object, which is quick to compare and computes its tables once."""
+    return replace(server, limit=limit)
 
 
 def _slow_down(server: Server, factor: float) -> Server:
@@ -390,19 +399,19 @@ def _fill_sites(
     demand: Mapping[int, float],
     delays: Mapping[int, Mapping[str, float]],
     replicas: Mapping[int, Mapping[str, int]],
-    room: dict[str, float],
+    free: dict[str, float],
 ) -> dict[int, dict[str, float]]:
-    """Return the requests per second that each origin sends to each site, and reduce the sites' `room`.
+    """Return the requests per second that each origin sends to each site, and reduce the sites' `free` capacity.
 
-    In each round, all origins ask their nearest sites that have room. A site that cannot take it all grants each of
+    In each round, all origins ask their nearest sites that are not full. A site that cannot take it all grants each of
     them the same part, so their order does not matter. Each round but the last fills a site.
     """
     sent = {index: dict.fromkeys(replicas[index], 0.0) for index in demand}
     unplaced = dict(demand)
-    for _ in range(len(room)):
+    for _ in range(len(free)):
         asked: dict[str, dict[int, float]] = defaultdict(dict)
         for index, rate in unplaced.items():
-            candidates = [site for site in replicas[index] if room[site] > 0]
+            candidates = [site for site in replicas[index] if free[site] > 0]
             nearest_s = min((delays[index][site] for site in candidates), default=0.0)
             nearest = {site: replicas[index][site] for site in candidates if delays[index][site] == nearest_s}
             for site, count in nearest.items():
@@ -410,8 +419,8 @@ def _fill_sites(
         unplaced = defaultdict(float)
         for site, rates in asked.items():
             total = sum(rates.values())
-            granted = min(room[site] / total, 1.0)
-            room[site] -= total
+            granted = min(free[site] / total, 1.0)
+            free[site] -= total
             for index, rate in rates.items():
                 sent[index][site] += granted * rate
                 if granted < 1:
@@ -420,6 +429,6 @@ def _fill_sites(
 
 
 def _normalise(sent: Mapping[str, float], replicas: Mapping[str, int]) -> dict[str, float]:
-    """Return shares that add up to 1. Users who found no room go to the sites by their replicas."""
+    """Return shares that add up to 1. Users who found every site full go to the sites by their replicas."""
     amounts: Mapping[str, float] = sent if any(sent.values()) else replicas
     return {site: amount / sum(amounts.values()) for site, amount in amounts.items()}

@@ -147,7 +147,6 @@ def _estimate_timeout_share(
 
     draws = CommonDraws("timeouts", _TIMEOUT_SAMPLES)
     network_s = _sample_network(request, response, payload_bytes, draws, np.arange(draws.count))
-    idle = np.zeros(1)
-    in_time = server.get_in_time(idle, server.timeout_s - network_s).mean()
-    possible = server.get_in_time(idle, server.timeout_s)[0]
+    in_time = server.get_in_time(np.zeros(1), server.timeout_s - network_s).mean()
+    possible = server.get_in_time_when_idle(server.timeout_s)
     return round(float(1 - in_time / possible), 7) if possible else 0.0

@@ -96,6 +96,7 @@ def take_step(
     }
     routes = exclude_unready(routing, previous.readiness)
     due, still_waiting = _split_waiting(previous.waiting, seconds)
+    due_rates = [_average_rates(due, origin, retrying.retries) for origin in range(len(routes))]
     # In a step that is longer than the timeout, some of its own timeouts are already repeated.
     repeated_share = max(1 - retrying.timeout_s / seconds, 0.0)
     tolerance = 1e-7 if math.isinf(seconds) else 1e-3
@@ -121,13 +122,13 @@ def take_step(
             make_attempt(origin, choices, backlogs, retrying.proxy_retries)
             for origin, choices in enumerate(routes)
         )
-        sent = [
-            _count_attempts(retrying.retries, routing, attempt, due, repeated_share) for attempt in attempts
-        ]
+        sent = [_count_attempts(routing, attempt, due_rates, repeated_share) for attempt in attempts]
         earlier, rates = rates, _add_up_rates(attempts, sent)
         if iteration and are_close(earlier, rates, tolerance):
             break
-        backlogs = advance_all(found_after_s)
+        found, backlogs = backlogs, advance_all(found_after_s)
+        if backlogs == found:  # The same attempts would follow.
+            break
     # The last attempt of a request is not repeated, so its timeouts are left out.
     timeouts = tuple(
         tuple(rate * attempt.late for rate in by_number[:-1])
@@ -153,21 +154,28 @@ def take_step(
     )
 
 
+def _average_rates(timeouts: Sequence[Timeouts], origin: int, retries: int) -> list[float]:
+    """Return the mean rate at which an origin's attempts time out, by the number of the attempt."""
+    total_s = sum(part.seconds for part in timeouts)
+    return [
+        sum(part.rates[origin][number] * part.seconds / total_s for part in timeouts)
+        for number in range(retries)
+    ]
+
+
 def _count_attempts(
-    retries: int, routing: Routing, attempt: Attempt, due: Sequence[Timeouts], repeated_share: float
+    routing: Routing, attempt: Attempt, due: Sequence[Sequence[float]], repeated_share: float
 ) -> list[float]:
-    """Return an origin's first attempts per second, its second ones, and so on."""
+    """Return an origin's first attempts per second, its second ones, and so on. `due` is from `_average_rates`."""
     rates = [routing.rate * routing.weights[attempt.origin]]
-    due_s = sum(timeouts.seconds for timeouts in due)
-    for number in range(retries):
-        earlier = sum(t.rates[attempt.origin][number] * t.seconds / due_s for t in due)
+    for earlier in due[attempt.origin]:
         late = repeated_share * rates[-1] * attempt.late + (1 - repeated_share) * earlier
         rates.append(rates[-1] * attempt.quick + late)
     return rates
 
 
 def _round_rate(rate: float, server: Server) -> float:
-    """Round up to a thousandth of the capacity, so that a queue with much room stays in one cached state."""
+    """Round up to a thousandth of the capacity, so that a queue with much free capacity stays in one cached state."""
     unit = server.capacity / 1000
     return math.ceil(rate / unit) * unit if unit < math.inf else 0.0
 
@@ -188,10 +196,13 @@ def _add_up_rates(attempts: Sequence[Attempt], sent: Sequence[Sequence[float]]) 
     """Return the attempts per second at each queue. They are rounded, so that equal queues are computed once."""
     rates: dict[str, float] = defaultdict(float)
     for attempt, by_number in zip(attempts, sent, strict=True):
+        total = sum(by_number)
         for queue, share in attempt.arrivals.items():
-            rates[queue] += share * sum(by_number)
+            rates[queue] += share * total
     return {queue: float(f"{rate:.10g}") for queue, rate in rates.items()}
 
 
 def are_close(a: Mapping[str, float], b: Mapping[str, float], tolerance: float) -> bool:
-    return all(math.isclose(a.get(name, 0.0), b.get(name, 0.0), rel_tol=tolerance) for name in {*a, *b})
+    return a == b or all(
+        math.isclose(a.get(name, 0.0), b.get(name, 0.0), rel_tol=tolerance) for name in {*a, *b}
+    )
