@@ -38,7 +38,7 @@ def evaluate(circuit: Circuit, failed: frozenset[str]) -> bool:
 
     for gate in circuit.gates:
         arguments = list(map(evaluate_literal, gate.args))
-        values.append(all(arguments) if gate.op == "and" else sum(arguments) >= gate.k)
+        values.append(sum(arguments) >= gate.k)
     return evaluate_literal(circuit.top)
 
 

@@ -11,23 +11,20 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from small_circuits import brute_force_probability, circuits, evaluate, iter_failure_sets
 
-from meshlab.simulate.availability.diagrams import compiler as module
+from meshlab.simulate.availability.diagrams import bdd
 from meshlab.simulate.availability.diagrams.bdd import (
-    TRUE_EDGE,
     BddManager,
-    Diagram,
     SolverStopped,
     TooManyNodes,
 )
 from meshlab.simulate.availability.diagrams.compiler import SolverLimits, compile_circuit
 from meshlab.simulate.availability.diagrams.cut_sets import minimal_cut_sets
-from meshlab.simulate.availability.diagrams.factoring import factor_circuit
 from meshlab.simulate.availability.diagrams.grouping import group_private_arguments
 from meshlab.simulate.availability.diagrams.modules import find_modules
 from meshlab.simulate.availability.diagrams.ordering import propose_orders
 from meshlab.simulate.availability.exact.evaluate import evaluate_gradient, evaluate_probabilities
 from meshlab.simulate.availability.exact.importance import compute_importance, compute_shapley_values
-from meshlab.simulate.availability.trees.circuit import TRUE, Circuit, CircuitBuilder
+from meshlab.simulate.availability.trees.circuit import Circuit, CircuitBuilder
 from meshlab.simulate.availability.trees.simplify import simplify_circuit
 
 PROBABILITIES = st.lists(st.floats(0.0, 1.0), min_size=5, max_size=5)
@@ -57,39 +54,6 @@ def test_simplifying_and_grouping_preserve_function(circuit: Circuit) -> None:
     assert all(
         evaluate(reduced, failed) == evaluate(circuit, failed) for failed in iter_failure_sets(circuit)
     )
-
-
-def make_sum_of_products(terms: list[list[int]]) -> Circuit:
-    """Return an OR of AND terms. Literals 1 to 3 are gates, 4 and 5 are events, and negative ones are negated."""
-    builder = CircuitBuilder("abcde")
-    a, b, c, d, e = map(builder.event, "abcde")
-    parts = (0, builder.any_of([a, b]), builder.any_of([b, c]), builder.at_least(2, [a, c, d]), d, e)
-    products = [builder.all_of(parts[n] if n > 0 else -parts[-n] for n in term) for term in terms]
-    return builder.build(builder.any_of(products))
-
-
-@settings(max_examples=200)
-@given(st.lists(st.lists(st.sampled_from((1, 2, 3, 4, 5, -1, -2, -4)), min_size=1, max_size=4), max_size=6))
-def test_factoring_preserves_function(terms: list[list[int]]) -> None:
-    circuit = make_sum_of_products(terms)
-    other = factor_circuit(circuit)
-    assert all(evaluate(other, failed) == evaluate(circuit, failed) for failed in iter_failure_sets(circuit))
-
-
-def test_factoring_extracts_common_gate() -> None:
-    def count_uses(circuit: Circuit) -> int:
-        (node,) = (n for n, gate in enumerate(circuit.gates, circuit.first_gate) if gate.op == "atleast")
-        return sum(node in gate.args for gate in circuit.gates)
-
-    circuit = make_sum_of_products([[3, 1], [3, 2], [3, 5]])
-    assert (count_uses(circuit), count_uses(factor_circuit(circuit))) == (3, 1)
-
-
-def test_circuit_factored_to_constant_compiles() -> None:
-    circuit = make_sum_of_products([[3, 4], [3, -4], [-3]])
-    other = factor_circuit(circuit)
-    assert other.top == TRUE
-    assert module._build_diagram(other, propose_orders(circuit)[0], 100, SolverLimits()).root == TRUE_EDGE
 
 
 @FEW_EXAMPLES
@@ -211,8 +175,8 @@ def test_garbage_collection_preserves_roots() -> None:
     assert np.array_equal(manager.extract_diagram(after).highs, before.highs)
 
 
-@pytest.mark.parametrize("entries", [1 / 64, 1 / 4, 2.0])
-def test_cache_size_does_not_change_diagram(entries: float) -> None:
+@pytest.mark.parametrize("nodes_per_entry", [1, 64])
+def test_cache_size_does_not_change_diagram(nodes_per_entry: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Pairs that are far apart in the order create thousands of nodes, which overflow a small cache."""
     rng = np.random.default_rng(1)
     pairs = rng.permutation(26).reshape(13, 2)
@@ -225,10 +189,11 @@ def test_cache_size_does_not_change_diagram(entries: float) -> None:
             )
         return edge
 
-    manager = BddManager(26, cache_ratio=entries)
     default_manager = BddManager(26)
-    actual = manager.extract_diagram(build(manager))
     expected = default_manager.extract_diagram(build(default_manager))
+    monkeypatch.setattr(bdd, "_NODES_PER_CACHE_ENTRY", nodes_per_entry)
+    manager = BddManager(26)
+    actual = manager.extract_diagram(build(manager))
     assert actual.nodes > 500 and actual.root == expected.root
     for actual_array, expected_array in zip(
         (actual.levels, actual.lows, actual.highs),
@@ -236,26 +201,3 @@ def test_cache_size_does_not_change_diagram(entries: float) -> None:
         strict=True,
     ):
         assert np.array_equal(actual_array, expected_array)
-
-
-def test_clear_leader_gets_large_budget_immediately(monkeypatch: pytest.MonkeyPatch) -> None:
-    """With a fake builder, one order gets 50 % further than the others and fits only the large budget."""
-    builder = CircuitBuilder([f"e{i}" for i in range(30)])
-    events = [builder.event(f"e{i}") for i in range(30)]
-    circuit = builder.build(builder.at_least(2, [*events[:20], builder.all_of(events[15:])]))
-    tried: list[tuple[int, int]] = []
-
-    def fake_build(core: Circuit, order: tuple[int, ...], budget: int, limits: SolverLimits) -> Diagram:
-        is_leader = order == candidates[-1]
-        tried.append((candidates.index(order), budget))
-        if not is_leader or budget < 10_000_000:
-            raise TooManyNodes("as if", 150 if is_leader else 100)
-        return BddManager(len(order)).extract_diagram(0)
-
-    candidates = propose_orders(circuit)
-    assert len(candidates) > 1
-    monkeypatch.setattr(module, "_build_diagram", fake_build)
-    monkeypatch.setattr(module, "propose_orders", lambda core: candidates)
-    _, order = module.compile_module(circuit, SolverLimits())
-    assert order == candidates[-1]
-    assert tried == [*((i, 30_000) for i in range(len(candidates))), (len(candidates) - 1, 15_360_000)]

@@ -1,4 +1,4 @@
-"""Build binary decision diagrams (BDDs) under a node limit. Another thread can stop the work.
+"""Build binary decision diagrams (BDDs) under a node limit.
 
 A BDD represents a Boolean function as a graph. Each node tests one variable and has a low (false) and a high
 (true) edge. This module owns the arrays, and `bdd_kernels` has the compiled loops.
@@ -21,17 +21,15 @@ FALSE_EDGE = 0
 TRUE_EDGE = 1
 MAX_CACHE_ENTRIES = 1 << 23
 _TABLE_SLOTS_PER_NODE = 4
-"""Size of the unique table. With two slots, collisions slow the Aralia benchmark tree das9701 by 5 %."""
+_NODES_PER_CACHE_ENTRY = 2
+"""A smaller cache of conjunctions fits in the CPU cache, but causes more recomputation."""
 
 
 class TooManyNodes(MeshlabError):
     """The BDD exceeds the node limit. `gates` counts the gates that were built before that."""
 
     exit_code = 1
-
-    def __init__(self, message: str, gates: int = 0) -> None:
-        super().__init__(message)
-        self.gates = gates
+    gates = 0
 
 
 class SolverStopped(MeshlabError):
@@ -67,13 +65,10 @@ class BddManager:
         Number of variables. Each is identified by its level, with 0 at the top.
     max_nodes
         Node limit, including intermediate results. A node takes 28 bytes and a cache entry 12.
-    cache_ratio
-        Conjunction cache entries per node. A small cache fits in the CPU cache but causes more recomputation.
     """
 
-    def __init__(self, variables: int, max_nodes: int = 50_000_000, cache_ratio: float = 2.0) -> None:
+    def __init__(self, variables: int, max_nodes: int = 50_000_000) -> None:
         self.variables = variables
-        self._cache_ratio = cache_ratio
         size = 1 << 12
         self._allocate_nodes(size)
         self._nodes[0, 0] = variables
@@ -81,8 +76,8 @@ class BddManager:
         self._cache = _allocate_triples(2 * size)
         # One frame per level of recursion; `bdd_kernels.conjoin` lists the seven fields.
         self._stack = np.zeros((variables + 3, 7), np.int64)
-        # Shared with the kernels: [node count, node limit, stop flag, last status code].
-        self.control = np.array([1, max_nodes, 0, 0], np.int64)
+        # Shared with the kernels: [node count, node limit, last status code].
+        self.control = np.array([1, max_nodes, 0], np.int64)
 
     @property
     def nodes(self) -> int:
@@ -91,10 +86,6 @@ class BddManager:
     @property
     def work_arrays(self) -> tuple[NDArray[Any], ...]:
         return self._table, self.control, self._cache, self._stack
-
-    def stop(self) -> None:
-        """Ask an operation running in another thread to raise `SolverStopped`."""
-        self.control[2] = 1
 
     def variable(self, level: int) -> int:
         from meshlab.simulate.availability.diagrams.bdd_kernels import make_variable
@@ -116,10 +107,8 @@ class BddManager:
 
     def handle_status(self, code: int, first: int = 1) -> None:
         """Grow the arrays or raise, according to a kernel's status code. Nodes from `first` on are rehashed."""
-        from meshlab.simulate.availability.diagrams.bdd_kernels import FULL, GROW, STOPPED
+        from meshlab.simulate.availability.diagrams.bdd_kernels import FULL, GROW
 
-        if code == STOPPED:
-            raise SolverStopped("the exact availability calculation was stopped before it finished")
         if code == FULL:
             raise TooManyNodes(
                 "the fault tree is too large to solve exactly: "
@@ -134,7 +123,7 @@ class BddManager:
         self._allocate_nodes(size)
         self._nodes[: len(old_nodes)] = old_nodes
         self._rehash(_TABLE_SLOTS_PER_NODE * size, first)
-        if len(self._cache) < min(int(size * self._cache_ratio), MAX_CACHE_ENTRIES):
+        if len(self._cache) < min(size // _NODES_PER_CACHE_ENTRY, MAX_CACHE_ENTRIES):
             self._cache = _allocate_triples(2 * len(self._cache))
 
     def _allocate_nodes(self, size: int) -> None:

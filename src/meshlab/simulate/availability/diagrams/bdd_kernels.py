@@ -7,8 +7,8 @@ edges are never complemented, which makes the representation canonical. In a mon
 true terminal are complemented, but the converse does not hold. Children have lower indices than their parents,
 so a sweep is a single loop over an array.
 
-`control` holds the node count, the node limit, the stop flag and the last status code. The status codes GROW,
-STOPPED and FULL are negative, which distinguishes them from edges.
+`control` holds the node count, the node limit and the last status code. The status codes GROW and FULL are negative,
+which distinguishes them from edges.
 """
 
 from typing import Any
@@ -22,10 +22,9 @@ Array = NDArray[Any]
 Int = Any  # a Python int at the call site, int64 in compiled code
 COUNT = 0
 LIMIT = 1
-STOP = 2
+STATUS = 2
 GROW = -2
 """The arrays must grow before the call is retried."""
-STOPPED = -3
 FULL = -4
 """The node limit was reached."""
 
@@ -40,15 +39,10 @@ def _hash_slot(level: Int, low: Int, high: Int, mask: Int) -> Int:
     return np.int64(h & np.uint64(mask))
 
 
-def _find_or_add_node(
+def find_or_add_node(
     level: Int, low: Int, high: Int, levels: Array, lows: Array, highs: Array, table: Array, control: Array
 ) -> Int:
-    """Return the edge to the node (level, low, high), or a status code."""
-    if low == high:
-        return low
-    complement = low & 1
-    low ^= complement
-    high ^= complement
+    """Return the index of the node (level, low, high), or a status code."""
     mask = table.size - 1
     slot = _hash_slot(level, low, high, mask)
     while True:
@@ -56,7 +50,7 @@ def _find_or_add_node(
         if node == 0:
             break
         if levels[node] == level and lows[node] == low and highs[node] == high:
-            return 2 * np.int64(node) + complement
+            return np.int64(node)
         slot = (slot + 1) & mask
     node = control[COUNT]
     if node >= control[LIMIT]:
@@ -68,13 +62,24 @@ def _find_or_add_node(
     highs[node] = high
     table[slot] = node
     control[COUNT] = node + 1
-    return 2 * node + complement
+    return node
+
+
+def _find_or_add_edge(
+    level: Int, low: Int, high: Int, levels: Array, lows: Array, highs: Array, table: Array, control: Array
+) -> Int:
+    """Return the edge to the node (level, low, high), or a status code."""
+    if low == high:
+        return low
+    complement = low & 1
+    node = find_or_add_node(level, low ^ complement, high ^ complement, levels, lows, highs, table, control)
+    return node if node < 0 else 2 * node + complement
 
 
 @DeferredKernel
 def make_variable(level: Int, levels: Array, lows: Array, highs: Array, table: Array, control: Array) -> Int:
     """Return the edge of a single variable, or a status code."""
-    return _find_or_add_node(level, 0, 1, levels, lows, highs, table, control)
+    return _find_or_add_edge(level, 0, 1, levels, lows, highs, table, control)
 
 
 @DeferredKernel
@@ -100,7 +105,6 @@ def conjoin(
     stack[0, 1] = g
     stack[0, 2] = 0
     result = np.int64(0)
-    cache_misses = 0
     while depth >= 0:
         stage = stack[depth, 2]
         if stage == 0:
@@ -122,9 +126,6 @@ def conjoin(
                 result = np.int64(cache[slot, 2])
                 depth -= 1
                 continue
-            cache_misses += 1
-            if cache_misses & 0xFFFF == 0 and control[STOP] != 0:
-                return np.int64(STOPPED)
             node_a = a >> 1
             node_b = b >> 1
             level_a = levels[node_a]
@@ -162,7 +163,7 @@ def conjoin(
             stack[depth, 1] = b_high
             stack[depth, 2] = 0
         else:
-            result = _find_or_add_node(
+            result = _find_or_add_edge(
                 stack[depth, 5], stack[depth, 6], result, levels, lows, highs, table, control
             )
             if result < 0:

@@ -5,11 +5,11 @@ It must be monotone, so that a further failure never ends the outage. Each modul
 with the rest) gets a separate BDD. A budget is a limit on BDD nodes.
 """
 
-import threading
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import reduce
 
 from meshlab.simulate.availability.diagrams.bdd import (
     FALSE_EDGE,
@@ -19,7 +19,6 @@ from meshlab.simulate.availability.diagrams.bdd import (
     SolverStopped,
     TooManyNodes,
 )
-from meshlab.simulate.availability.diagrams.factoring import factor_circuit
 from meshlab.simulate.availability.diagrams.grouping import group_private_arguments
 from meshlab.simulate.availability.diagrams.modules import find_modules
 from meshlab.simulate.availability.diagrams.ordering import order_depth_first, propose_orders
@@ -29,16 +28,7 @@ from meshlab.simulate.availability.trees.simplify import simplify_circuit
 MAX_NODES = 40_000_000
 _FIRST_BUDGET = 30_000
 _BUDGET_GROWTH = 8
-_LARGE_BUDGET = _FIRST_BUDGET * _BUDGET_GROWTH**3
-_CLEAR_LEAD_RATIOS = (1.4, 1.2)
-"""One ratio per early round. A variable order gets the large budget at once if it built this many times more
-gates than the runner-up.
-"""
 _SMALL_MODULE_EVENTS = 24
-_CACHE_ENTRIES_PER_NODE = 1 / 8
-"""Tuned on the Aralia trees. At 2, CPU cache misses slow das9701 by 20 %. At 1/16, recomputation makes edfpa14r
-twelve times slower.
-"""
 _GC_THRESHOLD_NODES = 1_500_000
 
 
@@ -125,7 +115,7 @@ def _evaluate_all_up(circuit: Circuit) -> list[bool]:
     values = [False, True, *(False for _ in circuit.events)]
     for gate in circuit.gates:
         true_count = sum(values[arg] if arg > 0 else not values[-arg] for arg in gate.args)
-        values.append(true_count >= gate.threshold)
+        values.append(true_count >= gate.k)
     return values
 
 
@@ -169,10 +159,9 @@ def compile_module(module: Circuit, limits: SolverLimits) -> tuple[Diagram, tupl
 
     Candidate orders compete by successive halving: all get a small node budget, the better half a larger one,
     and so on. They are ranked by the gates built within the budget. Ties go to the later candidate, which did
-    as well despite a worse heuristic rank. A clear leader gets a large budget immediately.
+    as well despite a worse heuristic rank.
     """
     if len(module.events) <= _SMALL_MODULE_EVENTS or len(module.gates) == 1:  # any order will do
-        limits.check()
         dfs_order = order_depth_first(module)
         try:
             return _build_diagram(module, dfs_order, _FIRST_BUDGET, limits), dfs_order
@@ -182,26 +171,12 @@ def compile_module(module: Circuit, limits: SolverLimits) -> tuple[Diagram, tupl
     for i, budget in enumerate(_iter_budgets(limits.max_nodes)):
         attempts = []
         for order in candidates:
-            limits.check()
             try:
                 return _build_diagram(module, order, budget, limits), order
             except TooManyNodes as error:
                 attempts.append((error.gates, order))
-        if i == 0:  # factoring only pays off for modules that exceed the first budget
-            module = factor_circuit(module)
         attempts.reverse()
         attempts.sort(key=lambda attempt: -attempt[0])
-        if (
-            i < len(_CLEAR_LEAD_RATIOS)
-            and len(attempts) > 1
-            and attempts[0][0] > _CLEAR_LEAD_RATIOS[i] * attempts[1][0]
-        ):
-            limits.check()
-            try:
-                order = attempts[0][1]
-                return _build_diagram(module, order, min(_LARGE_BUDGET, limits.max_nodes), limits), order
-            except TooManyNodes:
-                pass
         survivor_count = len(attempts) if i == 0 else (len(attempts) + 1) // 2
         candidates = [order for _, order in attempts[:survivor_count]]
     raise TooManyNodes(
@@ -220,7 +195,7 @@ def _iter_budgets(max_nodes: int) -> Iterator[int]:
 
 def _build_diagram(module: Circuit, order: tuple[int, ...], budget: int, limits: SolverLimits) -> Diagram:
     """Build a BDD gate by gate. On reaching the budget, collect garbage and retry the gate once."""
-    manager = BddManager(len(order), budget, _CACHE_ENTRIES_PER_NODE)
+    manager = BddManager(len(order), budget)
     level = {node: i for i, node in enumerate(order)}
     edges = {TRUE: TRUE_EDGE} | {node: manager.variable(i) for node, i in level.items()}
     remaining_uses = Counter(abs(arg) for gate in module.gates for arg in gate.args)
@@ -230,80 +205,48 @@ def _build_diagram(module: Circuit, order: tuple[int, ...], budget: int, limits:
     def get_edge(literal: int) -> int:
         return edges[literal] if literal > 0 else edges[-literal] ^ 1
 
-    with _DeadlineWatchdog(manager, limits):
-        for i, gate in enumerate(module.gates):
-            node = module.first_gate + i
-            args = sorted(gate.args, key=lambda arg: -level[abs(arg)])
-            level[node] = level[abs(args[-1])]
-            try:
-                edges[node] = apply_gate(manager, gate.op, gate.k, [get_edge(arg) for arg in args])
-            except TooManyNodes:
-                edges = dict(zip(edges, manager.collect_garbage(edges.values()), strict=True))
-                if 2 * manager.nodes > budget:
-                    raise TooManyNodes(
-                        f"the fault tree is too large to solve exactly within {budget:,} table entries", i
-                    ) from None
-                try:
-                    edges[node] = apply_gate(manager, gate.op, gate.k, [get_edge(arg) for arg in args])
-                except TooManyNodes:
-                    raise TooManyNodes(
-                        f"the fault tree is too large to solve exactly within {budget:,} table entries", i
-                    ) from None
-            for arg in gate.args:
-                remaining_uses[abs(arg)] -= 1
-                if not remaining_uses[abs(arg)] and module.is_gate(abs(arg)):
-                    edges.pop(abs(arg), None)
-            if manager.nodes > gc_threshold:
-                edges = dict(zip(edges, manager.collect_garbage(edges.values()), strict=True))
-                gc_threshold = max(_GC_THRESHOLD_NODES, 2 * manager.nodes)
-        return manager.extract_diagram(get_edge(module.top))
+    def collect_garbage() -> None:
+        edges.update(zip(list(edges), manager.collect_garbage(edges.values()), strict=True))
+
+    def build_gate(k: int, args: Sequence[int]) -> int:
+        try:
+            return apply_gate(manager, k, list(map(get_edge, args)))
+        except TooManyNodes:
+            collect_garbage()
+            if 2 * manager.nodes > budget:
+                raise
+            return apply_gate(manager, k, list(map(get_edge, args)))
+
+    for node, gate in enumerate(module.gates, module.first_gate):
+        limits.check()
+        args = sorted(gate.args, key=lambda arg: -level[abs(arg)])
+        level[node] = level[abs(args[-1])]
+        try:
+            edges[node] = build_gate(gate.k, args)
+        except TooManyNodes as error:
+            error.gates = node - module.first_gate
+            raise
+        for arg in gate.args:
+            remaining_uses[abs(arg)] -= 1
+            if not remaining_uses[abs(arg)] and module.is_gate(abs(arg)):
+                edges.pop(abs(arg), None)
+        if manager.nodes > gc_threshold:
+            collect_garbage()
+            gc_threshold = max(_GC_THRESHOLD_NODES, 2 * manager.nodes)
+    return manager.extract_diagram(get_edge(module.top))
 
 
-def apply_gate(manager: BddManager, op: str, k: int, args: list[int]) -> int:
-    match op:
-        case "and":
-            result = args[0]
-            for arg in args[1:]:
-                result = manager.apply_and(result, arg)
-            return result
-        case _ if k > 2 * (len(args) - k + 1):
-            # The work grows with the threshold. "Nearly all are true" is "not even a few are false".
-            return apply_gate(manager, op, len(args) - k + 1, [arg ^ 1 for arg in args]) ^ 1
-        case _:
-            at_least_edges = [TRUE_EDGE] + [FALSE_EDGE] * k
-            for arg in args:
-                for j in range(k, 0, -1):
-                    at_least_edges[j] = manager.apply_or(
-                        at_least_edges[j], manager.apply_and(arg, at_least_edges[j - 1])
-                    )
-            return at_least_edges[k]
-
-
-class _DeadlineWatchdog:
-    """A context manager whose thread stops the BDD manager at the deadline. The kernels release the GIL.
-
-    No thread is started for a BDD with few variables, which would finish first.
-    """
-
-    def __init__(self, manager: BddManager, limits: SolverLimits) -> None:
-        self._done = threading.Event()
-        self._manager = manager
-        self._limits = limits
-        can_stop = limits.deadline != float("inf")
-        self._needs_thread = can_stop and manager.variables > _SMALL_MODULE_EVENTS
-        self._thread = threading.Thread(target=self._watch, daemon=True)
-
-    def _watch(self) -> None:
-        while not self._done.wait(0.05):
-            if time.monotonic() > self._limits.deadline:
-                self._manager.stop()
-                return
-
-    def __enter__(self) -> None:
-        if self._needs_thread:
-            self._thread.start()
-
-    def __exit__(self, *_: object) -> None:
-        self._done.set()
-        if self._needs_thread:
-            self._thread.join()
+def apply_gate(manager: BddManager, k: int, args: list[int]) -> int:
+    """Return the edge of "at least `k` of `args`"."""
+    if k == len(args):
+        return reduce(manager.apply_and, args)
+    if k > 2 * (len(args) - k + 1):
+        # The work grows with the threshold. "Nearly all are true" is "not even a few are false".
+        return apply_gate(manager, len(args) - k + 1, [arg ^ 1 for arg in args]) ^ 1
+    at_least_edges = [TRUE_EDGE] + [FALSE_EDGE] * k
+    for arg in args:
+        for j in range(k, 0, -1):
+            at_least_edges[j] = manager.apply_or(
+                at_least_edges[j], manager.apply_and(arg, at_least_edges[j - 1])
+            )
+    return at_least_edges[k]

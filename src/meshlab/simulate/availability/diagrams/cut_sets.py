@@ -14,13 +14,12 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from meshlab.simulate.availability.diagrams.bdd import BddManager, Diagram
+from meshlab.simulate.availability.diagrams.bdd_kernels import STATUS
 from meshlab.simulate.availability.diagrams.compiler import MAX_NODES, CompiledCircuit
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-_INT64_SAFE_LIMIT = 9.0e18
-_CACHE_ENTRIES_PER_NODE = 1 / 2  # the compiler's 1/8 slows the Aralia tree edfpa14r by a third
 
 type _PartialCutSet = tuple[float, tuple[int, ...], tuple[tuple[int, int], ...]]
 """The probability so far, the chosen events, and the pending (module, node) pairs."""
@@ -59,12 +58,7 @@ class CutSets:
         """Return the exact number of cut sets without enumerating them."""
         counts: list[int] = [1] * len(self.compiled.events)
         for module, family in zip(self.compiled.modules, self.families, strict=True):
-            weights = [counts[v] for v in module.variables]
-            estimate = _compute_weighted_sum(family, np.array(weights, np.float64))
-            if estimate < _INT64_SAFE_LIMIT:
-                counts.append(int(_compute_weighted_sum(family, np.array(weights, np.int64))))
-            else:
-                counts.append(_count_with_big_integers(family, weights))
+            counts.append(_count_sets(family, [counts[v] for v in module.variables]))
         return counts[-1]
 
     def most_probable_first(self, down: Mapping[str, float]) -> Iterator[RankedCutSet]:
@@ -165,7 +159,7 @@ def _build_cut_set_family(diagram: Diagram) -> SetFamily:
     if diagram.root < 2:
         empty = np.zeros(2, np.int32)
         return SetFamily(empty, empty, empty, diagram.root)
-    manager = BddManager(diagram.variables, MAX_NODES, _CACHE_ENTRIES_PER_NODE)
+    manager = BddManager(diagram.variables, MAX_NODES)
     # Start the node count at 2, because a ZDD has two terminal nodes.
     manager.control[0] = 2
     sets = np.zeros(diagram.nodes, np.int32)
@@ -183,21 +177,13 @@ def _build_cut_set_family(diagram: Diagram) -> SetFamily:
             )
         )
         if node < diagram.nodes:
-            # `control[3]` is the status code that interrupted the kernel.
-            manager.handle_status(int(manager.control[3]), first=2)
+            manager.handle_status(int(manager.control[STATUS]), first=2)
     levels, lows, highs = (a[: manager.nodes].copy() for a in manager.nodes_arrays)
     return SetFamily(levels, lows, highs, int(sets[diagram.root >> 1]))
 
 
-def _compute_weighted_sum(family: SetFamily, weights: NDArray[np.float64] | NDArray[np.int64]) -> float | int:
-    from meshlab.simulate.availability.diagrams.zdd_kernels import sweep_sum_product
-
-    out = np.zeros(max(family.levels.size, 2), weights.dtype)
-    sweep_sum_product(family.levels, family.lows, family.highs, weights, out)
-    return out[family.root].item()  # type: ignore[no-any-return]
-
-
-def _count_with_big_integers(family: SetFamily, weights: list[int]) -> int:
+def _count_sets(family: SetFamily, weights: list[int]) -> int:
+    """Return the number of sets, if each variable stands for `weights` alternatives. It can exceed 64 bits."""
     counts = [0, 1]
     for level, low, high in zip(
         family.levels[2:].tolist(), family.lows[2:].tolist(), family.highs[2:].tolist(), strict=True

@@ -6,7 +6,7 @@ A module is a subtree that shares no event with the rest, so it can be solved se
 from collections import Counter
 
 from meshlab.simulate.availability.diagrams.modules import find_modules
-from meshlab.simulate.availability.trees.circuit import Circuit, CircuitBuilder
+from meshlab.simulate.availability.trees.circuit import Circuit, CircuitBuilder, translate_literals
 
 
 def group_private_arguments(circuit: Circuit) -> Circuit:
@@ -21,26 +21,18 @@ def group_private_arguments(circuit: Circuit) -> Circuit:
     builder = CircuitBuilder(circuit.events)
     new_literals = {node: node for node in range(1, circuit.first_gate)}
 
-    # A literal is a node number, negative if the node is negated.
-    def map_literal(literal: int) -> int:
-        return new_literals[literal] if literal > 0 else -new_literals[-literal]
-
-    for i, gate in enumerate(circuit.gates):
-        node = circuit.first_gate + i
-        match gate.op:
-            case "and":
-                private_args = {
-                    arg
-                    for arg in gate.args
-                    if fanout[abs(arg)] == 1 and (not circuit.is_gate(abs(arg)) or abs(arg) in module_roots)
-                }
-                if 1 < len(private_args) < len(gate.args):
-                    group = builder.all_of(map_literal(arg) for arg in gate.args if arg in private_args)
-                    new_literals[node] = builder.all_of(
-                        [group, *(map_literal(arg) for arg in gate.args if arg not in private_args)]
-                    )
-                else:
-                    new_literals[node] = builder.all_of(map(map_literal, gate.args))
-            case "atleast":
-                new_literals[node] = builder.at_least(gate.k, map(map_literal, gate.args))
-    return builder.build(map_literal(circuit.top))
+    for node, gate in enumerate(circuit.gates, circuit.first_gate):
+        private = {
+            arg
+            for arg in gate.args
+            if fanout[abs(arg)] == 1 and (not circuit.is_gate(abs(arg)) or abs(arg) in module_roots)
+        }
+        if gate.is_and and 1 < len(private) < len(gate.args):
+            group = builder.all_of(
+                translate_literals((arg for arg in gate.args if arg in private), new_literals)
+            )
+            shared = (arg for arg in gate.args if arg not in private)
+            new_literals[node] = builder.all_of([group, *translate_literals(shared, new_literals)])
+        else:
+            new_literals[node] = builder.at_least(gate.k, translate_literals(gate.args, new_literals))
+    return builder.build(*translate_literals([circuit.top], new_literals))

@@ -7,49 +7,21 @@ other node is (level, sets without the variable, sets with it).
 import numpy as np
 
 from meshlab.simulate.availability.diagrams.bdd_kernels import (
-    COUNT,
-    FULL,
-    GROW,
-    LIMIT,
+    STATUS,
     Array,
     Int,
     _hash_slot,
+    find_or_add_node,
 )
 from meshlab.simulate.deferred_kernels import DeferredKernel
 
 
 def _find_or_add_zdd_node(
-    level: Int,
-    low: Int,
-    high: Int,
-    levels: Array,
-    lows: Array,
-    highs: Array,
-    table: Array,
-    control: Array,
+    level: Int, low: Int, high: Int, levels: Array, lows: Array, highs: Array, table: Array, control: Array
 ) -> Int:
     if high == 0:
         return low
-    mask = table.size - 1
-    slot = _hash_slot(level, low, high, mask)
-    while True:
-        node = table[slot]
-        if node == 0:
-            break
-        if levels[node] == level and lows[node] == low and highs[node] == high:
-            return np.int64(node)
-        slot = (slot + 1) & mask
-    node = control[COUNT]
-    if node >= control[LIMIT]:
-        return np.int64(FULL)
-    if node >= levels.size or 2 * node >= table.size:
-        return np.int64(GROW)
-    levels[node] = level
-    lows[node] = low
-    highs[node] = high
-    table[slot] = node
-    control[COUNT] = node + 1
-    return node
+    return find_or_add_node(level, low, high, levels, lows, highs, table, control)
 
 
 def _remove_subsumed(
@@ -183,21 +155,10 @@ def build_minimal_solutions(
                 np.int64(bdd_levels[node]), low_sets, result, zdd_levels, zdd_lows, zdd_highs, table, control
             )
         if result < 0:
-            control[3] = result
+            control[STATUS] = result
             return node
         sets[node] = result
     return bdd_levels.size
-
-
-@DeferredKernel
-def sweep_sum_product(
-    zdd_levels: Array, zdd_lows: Array, zdd_highs: Array, weight: Array, out: Array
-) -> None:
-    """For each node, sum the product of member weights over its sets. Unit weights count the sets."""
-    out[0] = 0
-    out[1] = 1
-    for node in range(2, zdd_levels.size):
-        out[node] = out[zdd_lows[node]] + weight[zdd_levels[node]] * out[zdd_highs[node]]
 
 
 @DeferredKernel

@@ -109,10 +109,8 @@ class ShapeCompiler:
                 if not operands:
                     edge = FALSE_EDGE if threshold else TRUE_EDGE
                 elif threshold == 1:
-                    edge = apply_gate(manager, "and", 0, [operand ^ 1 for operand in operands]) ^ 1
+                    edge = apply_gate(manager, len(operands), [operand ^ 1 for operand in operands]) ^ 1
                 else:
-                    edge = apply_gate(
-                        manager, "and" if threshold == len(operands) else "atleast", threshold, operands
-                    )
+                    edge = apply_gate(manager, threshold, operands)
             self._edges[node] = edge
         return edge

@@ -3,31 +3,24 @@
 Basic events are component failures, and gates combine them. The top event is the failure being analysed.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Literal, NamedTuple
+from typing import NamedTuple
 
 TRUE = 1
 FALSE = -1
 
-Op = Literal["and", "atleast"]
-
 
 class Gate(NamedTuple):
-    """A gate that applies `op` to `args`, which are node numbers, negative if negated.
+    """A gate that is true if at least `k` of `args` are. Those are node numbers, negative if negated."""
 
-    `k` is the threshold of "atleast", and 0 for other gates.
-    """
-
-    op: Op
     k: int
     args: tuple[int, ...]
 
     @property
-    def threshold(self) -> int:
-        """The number of arguments that must be true."""
-        return len(self.args) if self.op == "and" else self.k
+    def is_and(self) -> bool:
+        return self.k == len(self.args)
 
 
 @dataclass(frozen=True)
@@ -54,6 +47,11 @@ class Circuit:
         return node >= self.first_gate
 
 
+def translate_literals(literals: Iterable[int], new_literals: Mapping[int, int]) -> tuple[int, ...]:
+    """Return what some literals are in another circuit, given the literal that each node has there."""
+    return tuple(new_literals[literal] if literal > 0 else -new_literals[-literal] for literal in literals)
+
+
 class CircuitBuilder:
     """Builds a circuit bottom-up, sharing identical gates and folding constants and repeated arguments."""
 
@@ -72,7 +70,7 @@ class CircuitBuilder:
             return FALSE
         if not args:
             return TRUE
-        return next(iter(args)) if len(args) == 1 else self._find_or_add_gate("and", 0, args)
+        return next(iter(args)) if len(args) == 1 else self._find_or_add_gate(len(args), args)
 
     def any_of(self, literals: Iterable[int]) -> int:
         return -self.all_of(-literal for literal in literals)
@@ -88,10 +86,10 @@ class CircuitBuilder:
             return FALSE
         if k == 1:
             return self.any_of(args)
-        return self.all_of(args) if k == len(args) else self._find_or_add_gate("atleast", k, args)
+        return self.all_of(args) if k == len(args) else self._find_or_add_gate(k, args)
 
-    def _find_or_add_gate(self, op: Op, k: int, args: Iterable[int]) -> int:
-        gate = Gate(op, k, tuple(args))
+    def _find_or_add_gate(self, k: int, args: Iterable[int]) -> int:
+        gate = Gate(k, tuple(args))
         canonical = gate._replace(args=tuple(sorted(gate.args)))
         if canonical not in self._node_by_gate:
             self._gates.append(gate)

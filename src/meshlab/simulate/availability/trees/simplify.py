@@ -4,8 +4,9 @@ A literal is a node number, negative if the node is negated.
 """
 
 from collections import Counter
+from collections.abc import Sequence
 
-from meshlab.simulate.availability.trees.circuit import Circuit, CircuitBuilder
+from meshlab.simulate.availability.trees.circuit import Circuit, CircuitBuilder, translate_literals
 
 
 def simplify_circuit(circuit: Circuit) -> Circuit:
@@ -28,52 +29,32 @@ def _simplify_once(circuit: Circuit) -> Circuit:
     )
     fanout[abs(circuit.top)] += 1
     gates = [(node, circuit.gate(node)) for node in reachable if circuit.is_gate(node)]
-    conjunctions = {node for node, gate in gates if gate.op == "and"}
+    conjunctions = {node for node, gate in gates if gate.is_and}
     inlined_gates = {
         arg for node in conjunctions for arg in circuit.gate(node).args if fanout[arg] == 1
     } & conjunctions
     builder = CircuitBuilder(circuit.events)
-    new_literals: dict[int, int] = {node: node for node in range(1, circuit.first_gate)}
+    new_literals = {node: node for node in range(1, circuit.first_gate)}
 
-    def map_literal(literal: int) -> int:
-        return new_literals[literal] if literal > 0 else -new_literals[-literal]
+    def flatten(args: Sequence[int]) -> list[int]:
+        flattened = []
+        stack = list(reversed(args))
+        while stack:
+            arg = stack.pop()
+            if arg in inlined_gates:
+                stack.extend(reversed(circuit.gate(arg).args))
+            else:
+                flattened.append(arg)
+        return flattened
 
     for node, gate in gates:
         if node in inlined_gates:
             continue
-        match gate.op:
-            case "and":
-                flattened_args: list[int] = []
-                stack = list(reversed(gate.args))
-                while stack:
-                    arg = stack.pop()
-                    if arg in inlined_gates:
-                        stack.extend(reversed(circuit.gate(arg).args))
-                    else:
-                        flattened_args.append(map_literal(arg))
-                new_literals[node] = builder.all_of(flattened_args)
-            case "atleast":
-                new_literals[node] = builder.at_least(gate.k, map(map_literal, gate.args))
-    new_circuit = builder.build(map_literal(circuit.top))
-    return remove_unused_gates(new_circuit)
-
-
-def remove_unused_gates(circuit: Circuit) -> Circuit:
-    """Return the circuit without gates that are unreachable from the top. Event numbers do not change."""
-    used_gates = [node for node in _list_reachable(circuit) if circuit.is_gate(node)]
-    if len(used_gates) == len(circuit.gates):
-        return circuit
-    new_number = {node: node for node in range(1, circuit.first_gate)}
-    new_number |= {node: circuit.first_gate + i for i, node in enumerate(used_gates)}
-
-    def map_literal(literal: int) -> int:
-        return new_number[literal] if literal > 0 else -new_number[-literal]
-
-    gates = []
-    for node in used_gates:
-        gate = circuit.gate(node)
-        gates.append(gate._replace(args=tuple(map(map_literal, gate.args))))
-    return Circuit(circuit.events, tuple(gates), map_literal(circuit.top))
+        if gate.is_and:
+            new_literals[node] = builder.all_of(translate_literals(flatten(gate.args), new_literals))
+        else:
+            new_literals[node] = builder.at_least(gate.k, translate_literals(gate.args, new_literals))
+    return builder.build(*translate_literals([circuit.top], new_literals))
 
 
 def _list_reachable(circuit: Circuit) -> list[int]:
