@@ -1,7 +1,7 @@
-"""The cluster that a spec describes on one day, which is what every answer judges.
+"""The cluster that a spec describes on one day, which is what every answer evaluates.
 
 A spec can list workloads that start later, clients that a hard fork stops, and the gaps of an import. Only this module
-applies those, so that no two answers can judge different clusters. A ruff rule in `pyproject.toml` enforces that.
+applies those, so that no two answers can evaluate different clusters. A ruff rule in `pyproject.toml` enforces that.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class ResolvedDesign:
     def upgraded(self) -> ResolvedDesign:
         """The design once every client has every past fork. It is this one if no client lacks a fork.
 
-        Use it to judge a step or a design, because a chain that is down anyway hides every difference.
+        Use it to evaluate a step or a design, because a chain that is down anyway hides every difference.
         """
         return _reuse(replace(self, is_upgraded=True)) if self.missed_forks else self
 

@@ -42,7 +42,7 @@ def apply_fixes(topology: Topology, severities: Collection[Severity] = SEVERITY_
 
 
 def _fix_next_rule(state: AppliedFixes, severities: Collection[Severity]) -> AppliedFixes | None:
-    """A rule that was refused is tried again in each round, because another fix may have removed its obstacle."""
+    """A rule that was refused is tried again in each round, because another fix may have removed the cause."""
     fixable = [f for f in state.remaining if f.edit and f.severity in severities and not f.accepted]
     for rule in dict.fromkeys(finding.rule for finding in fixable):
         findings = [finding for finding in fixable if finding.rule == rule]

@@ -70,13 +70,13 @@ def find_auto_unseal_obstacle(topology: Topology, workload: Workload) -> str:
 def check_kms_seal_placement(topology: Topology) -> Iterator[Finding]:
     """Flag an AWS KMS seal on machines to which meshlab cannot give AWS credentials."""
     for workload in (w for w in topology.workloads if w.role == "vault" and w.seal == "awskms"):
-        if obstacle := find_auto_unseal_obstacle(topology, workload):
+        if blocker := find_auto_unseal_obstacle(topology, workload):
             yield Finding(
                 "kms-seal-outside-ec2",
                 "warning",
                 (workload.name,),
                 f"meshlab cannot deploy {workload.name} with the awskms seal outside EC2",
-                f"{obstacle}. A server without AWS credentials exits at startup.",
+                f"{blocker}. A server without AWS credentials exits at startup.",
                 f"workloads {workload.name}: seal awskms, machines",
                 "Set `seal: shamir`. If you deploy Vault with your own AWS credentials, list this rule in "
                 "`accepted-risks`.",
@@ -102,11 +102,11 @@ def check_manual_unseal(topology: Topology) -> Iterator[Finding]:
             "Otherwise document who is paged and how long unsealing takes."
         )
         edit: Edit | None = set_fields(workload, seal="awskms")
-        if obstacle := find_auto_unseal_obstacle(topology, workload):
+        if blocker := find_auto_unseal_obstacle(topology, workload):
             edit = None
             fix = (
                 "Document who is paged and how long unsealing takes, and list this rule in `accepted-risks`. "
-                f"meshlab cannot set up auto-unseal here: {obstacle}."
+                f"meshlab cannot set up auto-unseal here: {blocker}."
             )
         seal_specified = is_specified(workload, "seal") and workload.seal != ""
         if seal_specified and workload.seal == "shamir":

@@ -286,8 +286,8 @@ def check_dependency_paths(topology: Topology) -> Iterator[Finding]:
 def _report_missing_path(
     topology: Topology, client: str, machines: list[str], service: str, servers: list[str]
 ) -> Finding:
-    obstacles = {server: describe_missing_path(topology, machines[0], server) for server in servers}
-    server = next(server for server in servers if obstacles[server])
+    blockers = {server: describe_missing_path(topology, machines[0], server) for server in servers}
+    server = next(server for server in servers if blockers[server])
     ends = topology.machine(machines[0]), topology.machine(server)
     grounds = [(end, "site") for end in ends] + [(end, "nat") for end in ends if all(m.nat for m in ends)]
     assumed = [f"{field} of {end.name}" for end, field in grounds if not is_specified(end, field)]
@@ -299,7 +299,7 @@ def _report_missing_path(
         f"{client} on {join_names(machines)} has no network path to {target}"
         + (f"; based on assumed values: {join_names(assumed)}" if assumed else ""),
         "A pod serves only if it reaches a replica of everything that it needs, or the primary where there is one.",
-        obstacles[server],
+        blockers[server],
         "Open the path, or keep both in one site with `node-selector`. If the client can serve without the dependency, "
         "list it in `optional-needs`.",
     )

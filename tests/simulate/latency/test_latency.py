@@ -22,7 +22,7 @@ from meshlab.simulate.latency import (
     timers,
     tunnel_cost,
 )
-from meshlab.simulate.paths.commit import commit_at_rest, commit_under_load
+from meshlab.simulate.paths.commit import Replication
 from meshlab.simulate.paths.queueing import Queue
 from meshlab.simulate.paths.trace import RequestOptions
 from meshlab.simulate.raft_groups.failovers import sample_failovers
@@ -40,9 +40,11 @@ def test_idle_commit_waits_for_slowest_of_quorum() -> None:
     outbound = np.array([[0.001], [0.040]])
     disks = np.array([[0.004], [0.004]])
     inbound = np.array([[0.002], [0.040]])
-    assert commit_at_rest(leader_fsync, outbound, disks, inbound, 2) == pytest.approx([0.010])
-    assert commit_at_rest(np.array([0.001]), outbound, disks, inbound, 2) == pytest.approx([0.007])
-    assert commit_at_rest(leader_fsync, outbound, disks, inbound, 3) == pytest.approx([0.084])
+    assert Replication(leader_fsync, outbound, disks, inbound, 2).commit_at_rest() == pytest.approx([0.010])
+    assert Replication(np.array([0.001]), outbound, disks, inbound, 2).commit_at_rest() == pytest.approx(
+        [0.007]
+    )
+    assert Replication(leader_fsync, outbound, disks, inbound, 3).commit_at_rest() == pytest.approx([0.084])
 
 
 def test_sparse_arrivals_commit_as_when_idle() -> None:
@@ -51,15 +53,19 @@ def test_sparse_arrivals_commit_as_when_idle() -> None:
     outbound = rng.random((2, 50))
     disks = rng.random((2, 50))
     inbound = rng.random((2, 50))
-    wait, commit = commit_under_load(np.arange(50) * 100.0, leader_fsync, outbound, disks, inbound, 2)
+    wait, commit = Replication(leader_fsync, outbound, disks, inbound, 2).commit_under_load(
+        np.arange(50) * 100.0
+    )
     assert wait == pytest.approx(np.zeros(50))
-    assert commit == pytest.approx(commit_at_rest(leader_fsync, outbound, disks, inbound, 2))
+    assert commit == pytest.approx(Replication(leader_fsync, outbound, disks, inbound, 2).commit_at_rest())
 
 
 def test_entries_arriving_during_write_are_batched() -> None:
     arrivals = np.array([0.0, 0.1, 0.2, 0.3])
     no_followers = np.empty((0, 4))
-    wait, commit = commit_under_load(arrivals, np.full(4, 1.0), no_followers, no_followers, no_followers, 1)
+    wait, commit = Replication(
+        np.full(4, 1.0), no_followers, no_followers, no_followers, 1
+    ).commit_under_load(arrivals)
     assert wait == pytest.approx([0.0, 0.9, 0.8, 0.7])
     assert commit == pytest.approx([1.0, 1.0, 1.0, 1.0])
 
@@ -82,7 +88,7 @@ def test_commit_under_load_matches_naive_version(
     if cut and followers:
         outbound[0] = np.inf
     quorum = (followers + 1) // 2 + 1
-    actual = commit_under_load(arrivals, leader_fsync, outbound, disks, inbound, quorum)
+    actual = Replication(leader_fsync, outbound, disks, inbound, quorum).commit_under_load(arrivals)
     expected = naive_commit_under_load(arrivals, leader_fsync, outbound, disks, inbound, quorum)
     assert [x.tolist() for x in actual] == [x.tolist() for x in expected]
 

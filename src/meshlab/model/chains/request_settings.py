@@ -162,7 +162,7 @@ def _build_replica_settings(service: ChainService, workload: Workload, load: Cha
 def find_queued_probe(workload: Workload) -> QueuedProbe | None:
     """Return a workload's readiness probe if an overload can fail it. That of an imported chain is unknown.
 
-    A client whose new heights excuse it is removed only after minutes without an answer.
+    A client that new heights keep Ready is removed only after minutes without an answer.
 
     Examples
     --------

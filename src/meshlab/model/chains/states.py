@@ -2,7 +2,7 @@
 
 A replica's "head" is its latest block, and its "lag" is the age of that block. The lag is measured where a client
 reports it. Elsewhere it is the time that the replica has lost against the network's block time. The "limit" is the
-head age at which it stops serving, `ChainService.max_head_age_s`. Its "pace" is the rate at which its height rises,
+head age at which it stops serving, `ChainService.max_head_age_s`. Its "speed" is the rate at which its height rises,
 as a multiple of the network's block rate.
 
 | State | Evidence |
@@ -31,16 +31,16 @@ from meshlab.model.profiles import CHAINS
 
 MIN_LIMIT_S = 60.0
 """The shortest period that shows a trend or a gap. It is also the limit of the lag if the chain is unknown."""
-NORMAL_PACE = (0.8, 1.2)
-"""The range of a chain's pace, as a share of its nominal rate. Producers miss slots. An estimate."""
-_MIN_NORMAL_PACE, _MAX_NORMAL_PACE = NORMAL_PACE
-SYNC_PACE = 15.0
+NORMAL_SPEED = (0.8, 1.2)
+"""The range of a chain's speed, as a share of its nominal rate. Producers miss slots. An estimate."""
+_MIN_NORMAL_SPEED, _MAX_NORMAL_SPEED = NORMAL_SPEED
+SYNC_SPEED = 15.0
 """Only a sync is this much faster than the nominal rate. A private Ethereum network can be 12 times as fast."""
 STEADY_GROWTH = 0.05
 """A lag that changes by less than this many seconds per second is steady."""
 MAX_STRAY_SAMPLES = 2
 MAX_UNSAMPLED_S = 300.0
-"""In a longer gap between samples, the state is unknown. Prometheus drops a silent series after this time."""
+"""In a longer gap between samples, the state is unknown. Prometheus drops a stale series after this time."""
 MAX_SHUTDOWN_S = 3.0
 """A client can import blocks for this long after it began to stop."""
 
@@ -194,7 +194,7 @@ def derive_states(
 def _list_periods(
     readings: Sequence[Reading], states: Sequence[ReplicaState], block_s: float, limit_s: float
 ) -> list[_Period]:
-    """Let each reading's state last until the next reading, unless a long gap leaves it in doubt."""
+    """Let each reading's state last until the next reading, unless a long gap leaves it uncertain."""
     steps_s = [later.time - earlier.time for earlier, later in pairwise(readings)]
     max_gap_s = max(MIN_LIMIT_S, limit_s, 3 * median_low(steps_s or [0.0]))
     next_readings = [*readings[1:], *readings[-1:]]  # The last reading is paired with itself.
@@ -204,7 +204,7 @@ def _list_periods(
         if state is ReplicaState.FOLLOWING and step_s > max_gap_s:
             # A replica that could not be scraped for long may have been down, and have caught up since.
             was_lost = reading.is_sample and later.is_sample and step_s > MAX_UNSAMPLED_S
-            if was_lost or not _keeps_pace(reading, later, block_s):
+            if was_lost or not _keeps_up(reading, later, block_s):
                 periods.append(_Period(state, reading, end=reading.time))
                 state = ReplicaState.UNKNOWN
         periods.append(_Period(state, reading, end=later.time))
@@ -292,16 +292,16 @@ def _select_decisive(readings: Iterable[Reading]) -> list[Reading]:
     return selected
 
 
-def _get_pace(earlier: Reading, later: Reading, block_s: float) -> float | None:
+def _get_speed(earlier: Reading, later: Reading, block_s: float) -> float | None:
     """Return the rate of blocks between two readings, as a share of the network's."""
     if earlier.height is None or later.height is None or later.time <= earlier.time:
         return None
     return (later.height - earlier.height) * block_s / (later.time - earlier.time)
 
 
-def _keeps_pace(earlier: Reading, later: Reading, block_s: float) -> bool:
-    pace = _get_pace(earlier, later, block_s) or 0.0
-    return pace >= _MIN_NORMAL_PACE
+def _keeps_up(earlier: Reading, later: Reading, block_s: float) -> bool:
+    speed = _get_speed(earlier, later, block_s) or 0.0
+    return speed >= _MIN_NORMAL_SPEED
 
 
 def _find_window_end(times: Sequence[float], index: int, window_s: float) -> int:
@@ -315,7 +315,7 @@ def _find_window_start(times: Sequence[float], index: int, window_s: float) -> i
 
 
 def _estimate_lags(readings: Sequence[Reading], block_s: float, limit_s: float) -> list[float | None]:
-    """Return each reading's head age, or else the time lost since the replica last kept pace.
+    """Return each reading's head age, or else the time lost since the replica last kept up.
 
     Most logs give heights but no ages. The "anchor" is the latest reading whose lag is known. From there, the lag
     grows with the clock and shrinks by one block time for each block::
@@ -323,7 +323,7 @@ def _estimate_lags(readings: Sequence[Reading], block_s: float, limit_s: float) 
         lag = anchor's lag + (time - anchor's time) - (height - anchor's height) * block_s
 
     The hazard is that the chain itself loses time: producers miss slots, and a network can halt. That would add up to
-    a false lag, so a reading that is judged to be at the head becomes a new anchor with no lag.
+    a false lag, so a reading that is taken to be at the head becomes a new anchor with no lag.
     """
     times = [reading.time for reading in readings]
     window_s = max(MIN_LIMIT_S, limit_s, 10 * block_s)
@@ -349,14 +349,16 @@ def _estimate_lags(readings: Sequence[Reading], block_s: float, limit_s: float) 
             was_just_measured_behind = anchor_lag_s > limit_s and reading.time - anchor.time < window_s
             if lag_s < 0:  # No replica is ahead of its chain.
                 is_at_head = True
-            elif not was_behind and lag_s <= limit_s:  # A small loss at a normal pace is due to missed slots.
-                is_at_head = _keeps_pace(anchor, reading, block_s)
-            elif was_just_measured_behind:  # A measurement outweighs any inference from the pace.
+            elif (
+                not was_behind and lag_s <= limit_s
+            ):  # A small loss at a normal speed is due to missed slots.
+                is_at_head = _keeps_up(anchor, reading, block_s)
+            elif was_just_measured_behind:  # A measurement outweighs any inference from the speed.
                 is_at_head = False
             elif lag_s <= limit_s and _is_still_catching_up(readings, index, block_s):
                 is_at_head = False  # The remaining lag tells `_complete_catch_ups` how long that goes on.
             else:  # A replica that was behind would now be faster than its chain, unless the chain had paused.
-                is_at_head = _resumes_at_chain_pace(readings, times, index, block_s, window_s)
+                is_at_head = _resumes_at_chain_speed(readings, times, index, block_s, window_s)
 
         if is_at_head:
             lag_s = anchor_lag_s = 0.0
@@ -368,21 +370,21 @@ def _estimate_lags(readings: Sequence[Reading], block_s: float, limit_s: float) 
 def _is_still_catching_up(readings: Sequence[Reading], index: int, block_s: float) -> bool:
     """Return whether a replica is faster than its chain until the next reading."""
     following = readings[min(index + 1, len(readings) - 1)]
-    pace = _get_pace(readings[index], following, block_s) or 0.0
-    return pace > _MAX_NORMAL_PACE
+    speed = _get_speed(readings[index], following, block_s) or 0.0
+    return speed > _MAX_NORMAL_SPEED
 
 
-def _resumes_at_chain_pace(
+def _resumes_at_chain_speed(
     readings: Sequence[Reading], times: Sequence[float], index: int, block_s: float, window_s: float
 ) -> bool:
-    """Return whether a reading has a new height, and the pace in the window after it is the chain's own."""
+    """Return whether a reading has a new height, and the speed in the window after it is the chain's own."""
     reading = readings[index]
     if reading.height == readings[index - 1].height:
         return False
     window_end = readings[_find_window_end(times, index, window_s)]
     is_long_enough = window_end.time - reading.time >= window_s / 2  # The evidence may end within the window.
-    pace = _get_pace(reading, window_end, block_s) or 0.0
-    return is_long_enough and _MIN_NORMAL_PACE <= pace <= _MAX_NORMAL_PACE
+    speed = _get_speed(reading, window_end, block_s) or 0.0
+    return is_long_enough and _MIN_NORMAL_SPEED <= speed <= _MAX_NORMAL_SPEED
 
 
 def _classify(readings: Sequence[Reading], block_s: float, limit_s: float) -> list[ReplicaState]:
@@ -440,17 +442,17 @@ def _is_syncing(
     """Return whether the height rises far faster than any chain's, both at a reading and over a window."""
     last = _find_window_end(times, index, window_s)
     first = min(index, _find_window_start(times, last, window_s))
-    if (_get_pace(readings[first], readings[last], block_s) or 0.0) < SYNC_PACE:
+    if (_get_speed(readings[first], readings[last], block_s) or 0.0) < SYNC_SPEED:
         return False
     # Near the end, the window reaches back, and may include one jump to the head.
     if first < index:
-        step_paces = (_get_pace(*pair, block_s) for pair in pairwise(readings[first : last + 1]))
-        paces = [pace for pace in step_paces if pace]
-        if paces and median_low(paces) < SYNC_PACE:
+        step_speeds = (_get_speed(*pair, block_s) for pair in pairwise(readings[first : last + 1]))
+        speeds = [speed for speed in step_speeds if speed]
+        if speeds and median_low(speeds) < SYNC_SPEED:
             return False
     step = min(index, len(times) - 2)
-    pace = _get_pace(readings[step], readings[step + 1], block_s)
-    return pace is None or pace > _MAX_NORMAL_PACE
+    speed = _get_speed(readings[step], readings[step + 1], block_s)
+    return speed is None or speed > _MAX_NORMAL_SPEED
 
 
 def _mark_pauses(readings: Sequence[Reading], states: list[ReplicaState], limit_s: float) -> None:
@@ -492,12 +494,12 @@ def _complete_catch_ups(
             lag_s = (lags_s[index + 1] or 0.0) if was_behind else 0.0
             continue
         step_s = later.time - reading.time
-        pace = _get_pace(reading, later, block_s)
-        if pace is None:
+        speed = _get_speed(reading, later, block_s)
+        if speed is None:
             gain_s = lag_s - (lags_s[index + 1] or 0.0)
         else:
-            gain_s = (pace - 1) * step_s
-        if lag_s > block_s and later.has_head and gain_s > (_MAX_NORMAL_PACE - 1) * step_s:
+            gain_s = (speed - 1) * step_s
+        if lag_s > block_s and later.has_head and gain_s > (_MAX_NORMAL_SPEED - 1) * step_s:
             states[index] = ReplicaState.CATCHING_UP
             lag_s -= gain_s
         else:

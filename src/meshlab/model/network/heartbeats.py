@@ -26,7 +26,7 @@ BROKEN_SHARE = 2 / 3
 class Heartbeat(NamedTuple):
     """The timers of a protocol, in seconds.
 
-    A peer is lost after `timeout_s` without a heartbeat, and a silent connection is replaced after `reconnect_s`. With
+    A peer is lost after `timeout_s` without a heartbeat, and a stalled connection is replaced after `reconnect_s`. With
     a round trip of `max_round_trip_s`, no reply is in time even if nothing is lost. Two peers need all their
     `connections`, which stall independently.
     """
@@ -45,7 +45,7 @@ class Heartbeat(NamedTuple):
 
 NODE_LEASE = Heartbeat(interval_s=10.0, timeout_s=40.0, reconnect_s=45.0, max_round_trip_s=10.0)
 """The kubelet renews its lease every 10 s, of a grace period of 50 s, and each request times out after 10 s. client-go
-closes a silent connection after 45 s. No other traffic is more patient, so a path that breaks this carries nothing."""
+closes a stalled connection after 45 s. No other traffic is more patient, so a path that breaks this carries nothing."""
 
 
 def get_raft_heartbeat(group: RaftGroup) -> Heartbeat:

@@ -178,8 +178,8 @@ def describe_missing_path(topology: Topology, a: str, b: str) -> str:
     if a == b:
         return ""
     machines = topology.machine(a), topology.machine(b)
-    if obstacle := describe_obstacle(topology, *machines):
-        return obstacle
+    if blocker := describe_obstacle(topology, *machines):
+        return blocker
     if port := find_closed_pod_port(topology, *machines):
         return f"a firewall blocks {port} between {a} and {b}"
     if path_components(topology, a, b) is not None:

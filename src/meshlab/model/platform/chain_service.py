@@ -170,15 +170,15 @@ def _assign_names(
     if not _is_deployed(service.main):
         return service
     role = service.role
-    rivals = [other for other in services if other.role == role and _is_deployed(other.main)]
-    differ_only_in_mode = len({(other.data.network_name, other.expose) for other in rivals}) == 1
-    rivals.sort(key=lambda other: other.name)
+    same_role = [other for other in services if other.role == role and _is_deployed(other.main)]
+    differ_only_in_mode = len({(other.data.network_name, other.expose) for other in same_role}) == 1
+    same_role.sort(key=lambda other: other.name)
     if differ_only_in_mode:
-        rivals.sort(key=lambda other: other.data.mode != CHAINS[role].deployment.mode)
-    serving = [other for other in rivals if any(name in incumbents for name in other.workload_names)]
-    named_like_role = [other for other in rivals if other.name == role]
+        same_role.sort(key=lambda other: other.data.mode != CHAINS[role].deployment.mode)
+    serving = [other for other in same_role if any(name in incumbents for name in other.workload_names)]
+    named_like_role = [other for other in same_role if other.name == role]
     serving_mainnet = [other for other in serving if other.data.network == MAINNET]
-    newcomers = [other for other in rivals if differ_only_in_mode or other.data.network == MAINNET]
+    newcomers = [other for other in same_role if differ_only_in_mode or other.data.network == MAINNET]
     candidates = [*named_like_role, *serving_mainnet, *serving, *newcomers]
     name = role if candidates and candidates[0] is service else service.name
     # With several networks or exposures, release 0.5.0 gave each workload an address of its own.

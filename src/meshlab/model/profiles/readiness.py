@@ -4,7 +4,7 @@ The request for the head can wait behind the users' calls, until the kubelet end
 replica, or an overload would remove them all. So a probe of a Ready replica first notes the client's height, which
 it reads outside that queue. If its request gets no answer, the next probe passes provided that the height has
 changed. Probes of a busy replica thus fail and pass in turn, and never reach the failure threshold. A client
-that hangs has no new height. One whose RPC server alone hangs does, so new heights excuse a replica for only
+that hangs has no new height. One whose RPC server alone hangs does, so new heights keep a replica Ready for only
 `MAX_SILENCE_S`. An answer always decides, and only an answer makes a replica Ready.
 
 A file keeps the phase between probes, and the COUNT of probes since the last answer. It ends with the container.

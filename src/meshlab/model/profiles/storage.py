@@ -1,7 +1,7 @@
 """What a chain client stores, and where, as its final options and files decide.
 
 The spec's `mode` only selects default options, which `args`, `files` and `extra-volumes` can override. So each client
-has a reader, `ChainClient.read_storage`, that is given what the program really gets. The same reader judges a replica
+has a reader, `ChainClient.read_storage`, that is given what the program really gets. The same reader checks a replica
 of the spec and one that runs, and a plan compares the two results.
 """
 

@@ -35,7 +35,7 @@ _UNKNOWN_SIZE_COST = 1e6
 
 
 class _Preemption(NamedTuple):
-    """One way to make room for a pod. The fields are ordered so that the least disruptive one sorts first."""
+    """One way to free capacity for a pod. The fields are ordered so that the least disruptive one sorts first."""
 
     highest_victim_tier: int
     victim_count: int
@@ -142,7 +142,7 @@ class Scheduler:
         return np.array([np.bincount(nodes[is_bound], amounts, len(self.open)) for amounts in requests.T])
 
     def _list_overflowing_pods(self, workloads: Array, nodes: Array) -> list[int]:
-        """Return the positions of the pods that their open node has no room for, if they are added in order."""
+        """Return the positions of the pods that do not fit on their open node, if they are added in order."""
         is_overfull = self.open & (self._sum_requests(workloads, nodes) > self.free).any(axis=0)
         [positions] = np.isin(nodes, np.flatnonzero(is_overfull)).nonzero()
         free = self.free.T.tolist()

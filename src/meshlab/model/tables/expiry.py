@@ -87,7 +87,7 @@ def describe_expired(facts: Sequence[Fact], max_subjects: int = _MAX_SUBJECTS) -
 
 
 def describe_fork_doubts(topology: Topology, workloads: Collection[str]) -> list[str]:
-    """Return notes for an answer that counts some chains as following their networks, if that is in doubt."""
+    """Return notes for an answer that counts some chains as following their networks, if that is uncertain."""
     try:
         facts = list_chain_facts(topology)
         clients = assess_workloads(topology)

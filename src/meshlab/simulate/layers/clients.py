@@ -27,6 +27,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from meshlab.model.components import Service
+from meshlab.model.health.serving import kubernetes_api
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, Series, Timeline
 from meshlab.simulate.layers.processes import is_listening_but_failing, is_process_down
@@ -73,32 +75,16 @@ def simulate_clients(
 ) -> list[ClientOutage]:
     """Return the client outages of one replicate (random run), up to `horizon` seconds."""
     outages: list[ClientOutage] = []
-    api = next((s for s in topology.services if s.role == "api"), None)
+    api = kubernetes_api(topology)
     for group in groups:
-        rng = streams.get(f"{group.spec.name}/client")
-        if group.spec.engine == "etcd":
-            outages += _simulate_etcd_client(
-                group,
-                group.spec.name,
-                api_servers=None,
-                parameters=parameters,
-                faults=faults,
-                rng=rng,
-                horizon=horizon,
-            )
-            if api is not None:
-                rng = streams.get(f"{api.name}/client")
-                outages += _simulate_etcd_client(
-                    group,
-                    api.name,
-                    api_servers=api.members,
-                    parameters=parameters,
-                    faults=faults,
-                    rng=rng,
-                    horizon=horizon,
-                )
-        else:
+        if group.spec.engine != "etcd":
             outages += _simulate_vault_client(group, parameters, faults, horizon)
+            continue
+        rng = streams.get(f"{group.spec.name}/client")
+        outages += _simulate_etcd_client(group, None, parameters, faults, rng, horizon)
+        if api is not None:
+            rng = streams.get(f"{api.name}/client")
+            outages += _simulate_etcd_client(group, api, parameters, faults, rng, horizon)
     if api is not None:
         rng = streams.get(f"{api.name}/connections")
         etcd = next((group.spec.name for group in groups if group.spec.engine == "etcd"), "")
@@ -122,14 +108,14 @@ def _iter_group_outages(group: RaftHistory) -> Iterator[tuple[float, float, str]
 
 def _simulate_etcd_client(
     group: RaftHistory,
-    service: str,
-    api_servers: tuple[str, ...] | None,
+    api: Service | None,
     parameters: Parameters,
     faults: FaultTracks,
     rng: np.random.Generator,
     horizon: float,
 ) -> Iterator[ClientOutage]:
-    """Yield the outages of an etcd client, or of a Kubernetes client if `api_servers` is given."""
+    """Yield the outages of an etcd client, or of a Kubernetes client if `api` is given."""
+    service, entry_points = (api.name, api.members) if api else (group.spec.name, ())
     timeout_s = parameters.value("etcd.request-timeout")
     for lost_at, restored_at, cause in _iter_group_outages(group):
         if group.over_quota.at(lost_at):
@@ -137,7 +123,7 @@ def _simulate_etcd_client(
             continue
         survivors = [
             machine
-            for machine in (api_servers or group.spec.voters)
+            for machine in (entry_points or group.spec.voters)
             if not _is_unresponsive(faults, machine, lost_at)
             and not any(
                 is_process_down(component, machine, faults, lost_at)
@@ -168,7 +154,7 @@ def _simulate_etcd_client(
                 end = detected_at
                 reason = f"{entry_point} still uses the unresponsive etcd on {endpoint} ({cause})"
         yield ClientOutage(service, "write", lost_at, min(end, horizon), reason)
-        if api_servers is None:
+        if api is None:
             yield ClientOutage(service, "linearizable read", lost_at, min(restored_at, horizon), cause)
 
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from meshlab.base.units import humanize_duration
+from meshlab.model.health.serving import kubernetes_api
 from meshlab.model.network.heartbeats import NODE_LEASE
 from meshlab.model.states import State
 from meshlab.model.timeline import Event, Interval, IntervalBuilder
@@ -47,7 +48,7 @@ class ControlPlaneHistory:
     - ``servers``, ``running``, ``listed``: whether each API server serves, has a live process, and is in KubePrism.
     - ``no_pods``, ``no_node``: whether pod creation is rejected, and whether a machine lacks its Node object.
     - ``controller``: whether a controller-manager works and is leader.
-    - ``node_outages``, ``node_events``: the periods in which nodes are unreachable, and the reactions to them.
+    - ``node_outages``, ``node_events``: the periods in which nodes are unreachable, and the responses to them.
     - ``orphaned``: when the pods of a deleted Node are garbage-collected.
     """
 
@@ -105,7 +106,7 @@ def run_control_plane(
 ) -> ControlPlaneHistory:
     """Derive the control plane's history from that of etcd. `unchanged` is a result of `find_unchanged_contact`."""
     history = ControlPlaneHistory()
-    api = next((s for s in topology.services if s.role == "api"), None)
+    api = kubernetes_api(topology)
     if api is not None:
         _simulate_api(history, api, topology, parameters, faults, etcd, streams, horizon)
     if api is not None or topology.applications or topology.platform.chain_services:
@@ -129,45 +130,22 @@ def _simulate_api(
     horizon: float,
 ) -> None:
     """Record the API servers, KubePrism and the controller-manager."""
-    process_down = {
-        member: build_api_server_outages(api.name, member, faults, parameters, streams)
-        for member in api.members
-    }
-    servers = {
-        member: _simulate_api_server(
-            member,
-            api,
-            process_down=process_down[member],
-            parameters=parameters,
-            faults=faults,
-            etcd=etcd,
-            streams=streams,
-            horizon=horizon,
-        )
-        for member in api.members
-    }
-    history.running = {
-        member: subtract_track(Track(True), union_tracks(process_down[member], faults.get_broken(api.name)))
-        for member in api.members
-    }
     etcd_name = etcd.spec.name if etcd else ""
-    listed = {
-        member: _simulate_kubeprism(
-            member,
-            api.name,
-            etcd=etcd_name,
-            server=servers[member],
-            faults=faults,
-            parameters=parameters,
-            streams=streams,
+    for member in api.members:
+        stopped = build_api_server_outages(api.name, member, faults, parameters, streams)
+        server = _simulate_api_server(member, api, stopped, parameters, faults, etcd, streams, horizon)
+        history.servers[member] = server
+        history.running[member] = subtract_track(
+            Track(True), union_tracks(stopped, faults.get_broken(api.name))
         )
-        for member in api.members
-    }
-    history.servers = servers
-    history.listed = listed
-    _record_api_states(api, history, servers, listed, parameters, faults, etcd, horizon)
+        history.listed[member] = _simulate_kubeprism(
+            member, api.name, etcd_name, server, faults, parameters, streams
+        )
+    _record_api_states(api, history, parameters, faults, etcd, horizon)
     over_quota = faults.get_over_quota(etcd_name)
-    accepts_writes = {member: subtract_track(server, over_quota) for member, server in servers.items()}
+    accepts_writes = {
+        member: subtract_track(server, over_quota) for member, server in history.servers.items()
+    }
     if manager := _find_controller_manager(topology):
         has_leader = _simulate_controller(
             manager, parameters, servers=accepts_writes, history=history, streams=streams, horizon=horizon
@@ -262,16 +240,7 @@ def simulate_secondary_api(
     for member in api.members:
         stopped = build_api_server_outages(api.name, member, faults, parameters, streams)
         servers.append(
-            _simulate_api_server(
-                member,
-                api,
-                process_down=stopped,
-                parameters=parameters,
-                faults=faults,
-                etcd=store,
-                streams=streams,
-                horizon=horizon,
-            )
+            _simulate_api_server(member, api, stopped, parameters, faults, store, streams, horizon)
         )
     builder = IntervalBuilder(api.name)
     for start, _, serving, cause in union_tracks(*servers, Track(False)).spans(horizon):
@@ -421,13 +390,12 @@ def _simulate_kubeprism(
 def _record_api_states(
     api: Service,
     history: ControlPlaneHistory,
-    servers: dict[str, Track[bool]],
-    listed: dict[str, Track[bool]],
     parameters: Parameters,
     faults: FaultTracks,
     etcd: RaftHistory | None,
     horizon: float,
 ) -> None:
+    servers, listed = history.servers, history.listed
     timeout_s = parameters.value("etcd.request-timeout")
     leaderships = etcd.leaderships if etcd else []
     leader_losses = [leadership.end for leadership in leaderships if leadership.end < horizon]
@@ -437,7 +405,7 @@ def _record_api_states(
         *leader_losses,
     }
     changes |= {end + timeout_s for end in leader_losses}
-    builder: IntervalBuilder | None = None
+    builder = IntervalBuilder(api.name)
     for now in sorted(t for t in changes if t < horizon):
         serving_servers = [member for member, server in servers.items() if server.at(now)]
         unresponsive = [
@@ -463,12 +431,9 @@ def _record_api_states(
         else:
             state = State.UP
             reason = f"served by {', '.join(serving_servers)}"
-        if builder is None:
-            builder = IntervalBuilder(api.name, state, reason if state is not State.UP else "")
-        else:
-            builder.set_state(now, state, reason)
+        builder.set_state(now, state, reason)
         history.responding.set(now, bool(serving_servers), reason)
-    history.intervals = (builder or IntervalBuilder(api.name)).build(horizon)
+    history.intervals = builder.build(horizon)
 
 
 def _describe_etcd_outage(etcd: RaftHistory | None, now: float) -> str:

@@ -160,16 +160,10 @@ def _build_etcd_tracks(
     """Return when each etcd member is running: its machine is up, its data is intact and it is not stopped."""
     tracks: dict[str, Track[bool]] = {}
     for member in spec.voters:
-        windows = [
-            (start, end, cause)
-            for start, end, state, cause in faults.get_power(member).spans(FOREVER)
-            if state is not State.UP
-        ]
-        windows += [
-            (start, end, cause)
-            for start, end, broken, cause in faults.get_broken(spec.name).spans(FOREVER)
-            if broken
-        ]
+        power = faults.get_power(member).spans(FOREVER)
+        windows = [(start, end, cause) for start, end, state, cause in power if state is not State.UP]
+        failures = faults.get_broken(spec.name).spans(FOREVER)
+        windows += [(start, end, cause) for start, end, is_broken, cause in failures if is_broken]
         for machine, at, duration_s in faults.disk_losses:
             if machine == member:
                 replacement = parameters.distribution("etcd.member-replace")

@@ -145,7 +145,7 @@ def build_machine_intervals(
     for machine in topology.machines:
         power = faults.get_power(machine.name)
         contact = build_contact_track(machine.name, control_plane, faults, overlay)
-        builder: IntervalBuilder | None = None
+        builder = IntervalBuilder(machine.name, cause=power.cause_at(0.0))
         for now in sorted({*power.times, *contact.times}):
             if now >= horizon:
                 break
@@ -154,13 +154,10 @@ def build_machine_intervals(
             if state is State.UP and not contact.at(now):
                 state = State.UNREACHABLE
                 reason = contact.cause_at(now)
-            if builder is None:
-                builder = IntervalBuilder(machine.name, state, reason)
-            else:
-                if state is State.UP and builder.state is State.UNREACHABLE:
-                    reason = "reachable from the control plane again"
-                builder.set_state(now, state, reason)
-        intervals += (builder or IntervalBuilder(machine.name)).build(horizon)
+            elif state is State.UP and builder.state is State.UNREACHABLE:
+                reason = "reachable from the control plane again"
+            builder.set_state(now, state, reason)
+        intervals += builder.build(horizon)
     return intervals
 
 
@@ -225,7 +222,7 @@ def build_link_intervals(topology: Topology, underlay: Underlay, horizon: float)
         ]
         if all(all_open) and not any(is_impaired):
             continue
-        builder: IntervalBuilder | None = None
+        builder = IntervalBuilder(link.name, cause=underlay.causes[0])
         for epoch, time in enumerate(underlay.times):
             if time >= horizon:
                 break
@@ -235,11 +232,8 @@ def build_link_intervals(topology: Topology, underlay: Underlay, horizon: float)
                 state = State.DEGRADED
             else:
                 state = State.UP
-            if builder is None:
-                builder = IntervalBuilder(link.name, state, underlay.causes[epoch])
-            else:
-                builder.set_state(time, state, underlay.causes[epoch])
-        intervals += builder.build(horizon) if builder else []
+            builder.set_state(time, state, underlay.causes[epoch])
+        intervals += builder.build(horizon)
     return intervals
 
 

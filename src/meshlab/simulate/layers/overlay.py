@@ -167,7 +167,7 @@ class OverlayHistory:
             return False
         class_a = self.underlay.class_of[a]
         class_b = self.underlay.class_of[b]
-        return self.underlay.always_open[class_a][class_b] and not _find_obstacle(self.topology, a, b)
+        return self.underlay.always_open[class_a][class_b] and not _find_blocker(self.topology, a, b)
 
     def update_machine(self, machine: str, parameters: Parameters) -> None:
         """Follow a change of one machine's power in `faults`. The other machines' tunnels stay as they are."""
@@ -221,8 +221,8 @@ class OverlayHistory:
     def _simulate_pair(self, a: str, b: str) -> Tunnel:
         if self.is_always_up(a, b):
             return Tunnel(_ALWAYS_OPEN, _ALWAYS_OPEN, [])
-        if obstacle := _find_obstacle(self.topology, a, b):
-            closed = Track(False, obstacle)
+        if blocker := _find_blocker(self.topology, a, b):
+            closed = Track(False, blocker)
             return Tunnel(closed, closed, [])
         return self._simulate_loss(a, b) or _TunnelSimulation(self, a, b).run()
 
@@ -261,18 +261,18 @@ class OverlayHistory:
 
 
 @cache_per_topology
-def _get_obstacle_cache(topology: Topology) -> dict[tuple[str, str], str]:
+def _get_blocker_cache(topology: Topology) -> dict[tuple[str, str], str]:
     return {}
 
 
-def _find_obstacle(topology: Topology, a: str, b: str) -> str:
+def _find_blocker(topology: Topology, a: str, b: str) -> str:
     """Return why a tunnel never works, or an empty string."""
-    obstacles = _get_obstacle_cache(topology)
-    if (a, b) not in obstacles:
+    blockers = _get_blocker_cache(topology)
+    if (a, b) not in blockers:
         link = topology.link_between(a, b)
         black_hole = describe_black_hole(topology, link) if link is not None else ""
-        obstacles[a, b] = describe_obstacle(topology, topology.machine(a), topology.machine(b)) or black_hole
-    return obstacles[a, b]
+        blockers[a, b] = describe_obstacle(topology, topology.machine(a), topology.machine(b)) or black_hole
+    return blockers[a, b]
 
 
 _ALWAYS_OPEN: Track[bool] = Track(True)
@@ -335,8 +335,8 @@ def _build_discovery_track(
         if state is not State.UP or topology.overlay is None:
             track.set(time, state is State.UP, cause)
         elif (queried_at := unreachable.next_at(time, False)) < FOREVER:
-            obstacle = "down" if discovery_down.at(time) else "unreachable"
-            suffix = f" (the discovery service was {obstacle})" if queried_at > time else ""
+            blocker = "down" if discovery_down.at(time) else "unreachable"
+            suffix = f" (the discovery service was {blocker})" if queried_at > time else ""
             discovered_at = queried_at + float(fetch.sample(rng))
             track.set(discovered_at, True, f"{name} discovered its KubeSpan peers{suffix}")
     return track
@@ -420,7 +420,7 @@ class _TunnelSimulation:
             is_discovered = peer_a.has_discovered and peer_b.has_discovered
             ready = not down_machine and is_discovered and not path.is_mesh_down
             directions = (False, False) if peer_a.is_frozen or peer_b.is_frozen else path.directions
-            # A tunnel without a session carries nothing, so a further obstacle changes nothing.
+            # A tunnel without a session carries nothing, so a further blocker changes nothing.
             stays_down = not (has_session or self.bypass)
             cause = "" if stays_down else self._find_cause(peer_a, peer_b, path)
             if down_machine:
@@ -543,7 +543,7 @@ class _TunnelSimulation:
         return f"handshake of {a} and {b}"
 
     def _find_cause(self, a: _PeerCondition, b: _PeerCondition, path: _PathCondition) -> str:
-        """Return the cause of the tunnel's current state. Of several obstacles, the most fundamental one counts."""
+        """Return the cause of the tunnel's current state. Of several blockers, the most fundamental one counts."""
         if path.is_mesh_down:
             return path.cause
         for peer in (a, b):

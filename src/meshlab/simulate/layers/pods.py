@@ -64,7 +64,7 @@ class PodSimulation(PodHistory):
         self._unschedulable: list[_UnschedulablePeriod] = []
         self._scheduling_times: set[float] = set()
         self._revision = 0
-        """How often the infrastructure has changed. Reactions to an earlier revision are dropped."""
+        """How often the infrastructure has changed. Responses to an earlier revision are dropped."""
         self._controllers = Track(True)
         """Whether a working controller-manager is leader, over time."""
         self._rejections: dict[str, str] = {}
@@ -154,7 +154,7 @@ class PodSimulation(PodHistory):
             action(now)
 
     def _enqueue_faults(self) -> None:
-        """Enqueue the reactions to all faults from now on, in place of any that are queued."""
+        """Enqueue the responses to all faults from now on, in place of any that are queued."""
         if not self._topology.applications:
             return
         control, faults = self._control, self._faults

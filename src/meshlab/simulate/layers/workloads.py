@@ -176,11 +176,11 @@ def _explain_recovery(workload: Workload, changes: list[tuple[int, Interval]]) -
 
 
 @cache_per_topology
-def _get_obstacle_cache(topology: Topology) -> dict[tuple[str, str, date], str]:
+def _get_blocker_cache(topology: Topology) -> dict[tuple[str, str, date], str]:
     return {}
 
 
-def _find_obstacle(topology: Topology, workload: str, machine: str) -> str:
+def _find_blocker(topology: Topology, workload: str, machine: str) -> str:
     """Return why a replica never serves, or an empty string."""
     if cannot_join_cluster(topology, topology.machine(machine)):
         return f"{machine} cannot reach the control plane, so it runs no pods"
@@ -203,12 +203,12 @@ def simulate_chain_replica(
     events: list[Event] | None = None,
 ) -> IntervalBuilder:
     """Return the states of a blockchain workload's pod on one machine."""
-    obstacles = _get_obstacle_cache(topology)
+    blockers = _get_blocker_cache(topology)
     key = (workload.name, machine, topology.inputs.day or today())  # Missed forks depend on the date.
-    if key not in obstacles:
-        obstacles[key] = _find_obstacle(topology, workload.name, machine)
-    if obstacles[key]:
-        return IntervalBuilder(workload.name, State.DOWN, obstacles[key])
+    if key not in blockers:
+        blockers[key] = _find_blocker(topology, workload.name, machine)
+    if blockers[key]:
+        return IntervalBuilder(workload.name, State.DOWN, blockers[key])
     builder = IntervalBuilder(workload.name)
     outages = _list_outages(workload, machine, topology, parameters, faults, control_plane, streams)
     if not outages:

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from meshlab.base.distribution import Distribution, Estimate
@@ -86,10 +86,8 @@ class ParameterFit:
 
     def to_parameter(self) -> Parameter:
         """Return a parameter row whose bounds are the 5th and 95th percentiles of the fitted distribution."""
-        value = Distribution(self.value.kind, self.value.a, self.value.b, self.value.c, self.source)
-        low = value.quantile(0.05)
-        high = value.quantile(0.95)
-        return Parameter(self.name, value, self.unit, low, high, self.source, self.meaning)
+        value = replace(self.value, source=self.source)
+        return Parameter.from_distribution(self.name, value, self.unit, self.source, self.meaning)
 
     def to_dict(self) -> dict[str, Any]:
         """Return the fit as JSON values, without rounding."""

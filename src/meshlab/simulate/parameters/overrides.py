@@ -4,6 +4,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from meshlab.base.errors import InputError
+from meshlab.model import Distribution
 from meshlab.model.topology import Topology
 from meshlab.simulate.parameters.table import Parameters
 
@@ -29,3 +30,8 @@ def with_parameters(topology: Topology, source: Parameters | str | Path | None) 
     if parameters is None:
         return topology
     return replace(topology, inputs=replace(topology.inputs, parameters=parameters.overrides))
+
+
+def get_distribution(topology: Topology, name: str) -> Distribution:
+    """Return a parameter as `with_parameters` has set it, or else its default."""
+    return dict(topology.inputs.parameters).get(name) or Parameters.defaults().distribution(name)

@@ -21,6 +21,13 @@ class Parameter:
     source: str
     meaning: str = ""
 
+    @classmethod
+    def from_distribution(
+        cls, name: str, value: Distribution, unit: str, source: str, meaning: str = ""
+    ) -> Parameter:
+        """Return a parameter whose bounds are the 5th and 95th percentiles of its distribution."""
+        return cls(name, value, unit, value.quantile(0.05), value.quantile(0.95), source, meaning)
+
 
 _ARGUMENT_COUNTS = {
     "constant": 1,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
-from functools import cached_property, lru_cache
+from functools import cache, cached_property, lru_cache
 from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING
@@ -43,6 +43,7 @@ class Parameters:
         object.__setattr__(self, "rows", MappingProxyType(dict(self.rows)))
 
     @classmethod
+    @cache
     def defaults(cls) -> Parameters:
         """Return the bundled defaults (``data/parameters.csv``)."""
         return cls(_load_bundled_table("parameters.csv"))
@@ -72,9 +73,9 @@ class Parameters:
             if class_wide_row is not None:
                 rows.setdefault(key, replace(class_wide_row, name=key))
             else:
-                low = value.quantile(0.05)
-                high = value.quantile(0.95)
-                rows.setdefault(key, Parameter(key, value, unit, low, high, f"[T] {value.source or source}"))
+                rows.setdefault(
+                    key, Parameter.from_distribution(key, value, unit, f"[T] {value.source or source}")
+                )
 
         for machine in topology.machines:
             add_row("machine", machine.name, "boot", machine.boot, "s", machine.source)
@@ -95,12 +96,10 @@ class Parameters:
         if previous_row is None and unit is None and not self._is_component_parameter(name):
             self[name]  # Raises UnknownParameter with a suggestion.
         distribution = value if isinstance(value, Distribution) else Distribution.constant(float(value))
-        row = Parameter(
+        row = Parameter.from_distribution(
             name,
             replace(distribution, source=source),
             unit or (previous_row.unit if previous_row else "s"),
-            distribution.quantile(0.05),
-            distribution.quantile(0.95),
             source,
             previous_row.meaning if previous_row else "",
         )

@@ -34,7 +34,17 @@ class CommitLatency:
 
 @dataclass(frozen=True)
 class Replication:
-    """The sampled stages of a commit under one leader, as `commit_under_load` takes them."""
+    """The sampled stages of commits under one leader.
+
+    Attributes
+    ----------
+    leader_fsync : (batches,)
+        The leader's synchronous writes.
+    outbound, disks, inbound : (followers, batches)
+        The delivery to each follower, its synchronous write, and the delivery of its acknowledgement.
+    quorum
+        How many members must have an entry, including the leader.
+    """
 
     leader_fsync: Samples
     outbound: Samples
@@ -43,12 +53,64 @@ class Replication:
     quorum: int
 
     def commit_at_rest(self) -> Samples:
-        return commit_at_rest(self.leader_fsync, self.outbound, self.disks, self.inbound, self.quorum)
+        """Return the commit time of entries that arrive one at a time."""
+        import numpy as np
+
+        if self.quorum == 1:
+            return self.leader_fsync
+        acknowledged = np.sort(self.outbound + self.disks + self.inbound, axis=0)
+        return np.asarray(np.maximum(self.leader_fsync, acknowledged[self.quorum - 2]))
 
     def commit_under_load(self, arrivals: Samples) -> tuple[Samples, Samples]:
-        return commit_under_load(
-            arrivals, self.leader_fsync, self.outbound, self.disks, self.inbound, self.quorum
-        )
+        """Return each entry's wait for its batch, and the time from the start of that batch to the commit.
+
+        The leader batches all entries that arrived during its previous write, and sends them while it writes them.
+        Followers write their batches in order. An entry is committed when a quorum has it on disk.
+
+        `arrivals` has the times at which the entries are proposed, ascending. There are no more of them than batches.
+        """
+        from bisect import bisect_right
+
+        import numpy as np
+
+        followers = range(len(self.outbound))
+        count = len(arrivals)
+        leader_free_at = 0.0
+        follower_free_at = [0.0] * len(self.outbound)
+        times = arrivals.tolist()
+        writes = self.leader_fsync.tolist()
+        # Lists by batch, and conditionals instead of max(), halve the time of this loop.
+        trips = list(zip(*(x.T.tolist() for x in (self.outbound, self.disks, self.inbound)), strict=True))
+        deciding_rank = self.quorum - 2  # of the last follower that is needed, counting from 0
+        starts = []
+        ends = []
+        firsts = []  # the first entry of each batch
+        first = 0
+        for write, (outbound_s, fsync_s, inbound_s) in zip(writes, trips, strict=True):
+            if first == count:
+                break
+            arrived = times[first]
+            start = leader_free_at if leader_free_at > arrived else arrived
+            starts.append(start)
+            firsts.append(first)
+            leader_free_at = start + write
+            acknowledged_at = []
+            for i in followers:
+                reached = start + outbound_s[i]
+                follower_idle_at = follower_free_at[i]
+                written = (reached if reached > follower_idle_at else follower_idle_at) + fsync_s[i]
+                follower_free_at[i] = written
+                acknowledged_at.append(written + inbound_s[i])
+            committed = leader_free_at
+            if deciding_rank >= 0:
+                acknowledged_at.sort()
+                if acknowledged_at[deciding_rank] > leader_free_at:
+                    committed = acknowledged_at[deciding_rank]
+            ends.append(committed)
+            first = bisect_right(times, start, first)
+        batch = np.array(starts)
+        entries = np.diff([*firsts, count])
+        return np.repeat(batch, entries) - arrivals, np.repeat(np.array(ends) - batch, entries)
 
 
 def commit_latency(
@@ -140,77 +202,3 @@ def sample_replication(
             0.0, draws.branch(f"{follower}/acknowledge"), samples, message_gap_s
         )
     return Replication(sample_fsync(leader), outbound, disks, inbound, quorum)
-
-
-def commit_under_load(
-    arrivals: Samples, leader_fsync: Samples, outbound: Samples, disks: Samples, inbound: Samples, quorum: int
-) -> tuple[Samples, Samples]:
-    """Return each entry's wait for its batch, and the time from the start of that batch to the commit.
-
-    The leader batches all entries that arrived during its previous write, and sends them while it writes them.
-    Followers write their batches in order. An entry is committed when a quorum has it on disk.
-
-    Parameters
-    ----------
-    arrivals : (entries,)
-        When the entries are proposed, in ascending seconds.
-    leader_fsync : (batches,)
-        The leader's synchronous writes; at least as many as entries.
-    outbound, disks, inbound : (followers, batches)
-        The delivery to each follower, its synchronous write, and the delivery of its acknowledgement.
-    quorum
-        How many members must have an entry, including the leader.
-    """
-    from bisect import bisect_right
-
-    import numpy as np
-
-    followers = range(len(outbound))
-    count = len(arrivals)
-    leader_free_at = 0.0
-    follower_free_at = [0.0] * len(outbound)
-    times = arrivals.tolist()
-    writes = leader_fsync.tolist()
-    # Lists by batch, and conditionals instead of max(), halve the time of this loop.
-    trips = list(zip(*(x.T.tolist() for x in (outbound, disks, inbound)), strict=True))
-    deciding_rank = quorum - 2  # of the last follower that is needed, counting from 0
-    starts = []
-    ends = []
-    firsts = []  # the first entry of each batch
-    first = 0
-    for write, (outbound_s, fsync_s, inbound_s) in zip(writes, trips, strict=True):
-        if first == count:
-            break
-        arrived = times[first]
-        start = leader_free_at if leader_free_at > arrived else arrived
-        starts.append(start)
-        firsts.append(first)
-        leader_free_at = start + write
-        acknowledged_at = []
-        for i in followers:
-            reached = start + outbound_s[i]
-            follower_idle_at = follower_free_at[i]
-            written = (reached if reached > follower_idle_at else follower_idle_at) + fsync_s[i]
-            follower_free_at[i] = written
-            acknowledged_at.append(written + inbound_s[i])
-        committed = leader_free_at
-        if deciding_rank >= 0:
-            acknowledged_at.sort()
-            if acknowledged_at[deciding_rank] > leader_free_at:
-                committed = acknowledged_at[deciding_rank]
-        ends.append(committed)
-        first = bisect_right(times, start, first)
-    batch = np.array(starts)
-    entries = np.diff([*firsts, count])
-    return np.repeat(batch, entries) - arrivals, np.repeat(np.array(ends) - batch, entries)
-
-
-def commit_at_rest(
-    leader_fsync: Samples, outbound: Samples, disks: Samples, inbound: Samples, quorum: int
-) -> Samples:
-    """Return the commit time of entries that arrive one at a time. The arguments are those of `commit_under_load`."""
-    import numpy as np
-
-    if quorum == 1:
-        return leader_fsync
-    return np.asarray(np.maximum(leader_fsync, np.sort(outbound + disks + inbound, axis=0)[quorum - 2]))

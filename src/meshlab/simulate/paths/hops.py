@@ -102,21 +102,17 @@ def latency_of(
     succeeded = np.isfinite(total)
     failing = float(np.mean(~succeeded))
     p50, p95, p99 = compute_percentiles(total)
-    if not succeeded.any():
-        most = most if saturated else 0.0
-        return Latency(
-            request,
-            load,
-            p50,
-            p95,
-            p99,
-            dominant="",
-            shares=(),
-            failing=failing,
-            saturated=saturated,
-            most=most,
-            method=method,
-        )
+    shares = _compute_shares(hops, total) if succeeded.any() else ()
+    dominant = max(shares, key=lambda share: share.of_mean).name if shares else ""
+    if not (shares or saturated):
+        most = 0.0
+    return Latency(request, load, p50, p95, p99, dominant, shares, failing, saturated, most, method)
+
+
+def _compute_shares(hops: list[Hop], total: NDArray[np.float64]) -> tuple[Share, ...]:
+    import numpy as np
+
+    succeeded = np.isfinite(total)
     successes = total[succeeded]
     is_slowest = successes >= np.quantile(successes, 0.99)
     mean_s = successes.mean()
@@ -135,9 +131,7 @@ def latency_of(
             source=hop.source,
         )
 
-    shares = tuple(map(compute_share, hops))
-    dominant = max(shares, key=lambda share: share.of_mean).name
-    return Latency(request, load, p50, p95, p99, dominant, shares, failing, saturated, most, method)
+    return tuple(map(compute_share, hops))
 
 
 def compute_percentiles(seconds: NDArray[np.float64]) -> tuple[Quantile, ...]:

@@ -227,7 +227,7 @@ class SettledState(ClusterState):
     def place_pods(self, workload: Workload) -> Iterable[tuple[str, str]]:
         if workload.name not in self._pods:
             conditions = self._get_conditions(workload.name)
-            initial, ready = conditions.get_initial_nodes(workload), conditions.get_ready_nodes(workload)
+            initial, ready = conditions.initial_nodes_of(workload), conditions.get_ready_nodes(workload)
             self._pods[workload.name] = list(zip(initial, ready, strict=True))
         return self._pods[workload.name]
 

@@ -89,7 +89,7 @@ def make_attempt(
     attempt.fail_at_once(REJECTED, rejected)
     for route, share, last_share in zip(routes, sent, latest, strict=True):
         attempt.fail_at_once(route.failure, last_share * route.errors)
-        if route.is_silent:
+        if route.is_unresponsive:
             attempt.time_out(route.failure, share)
         elif route.path:
             _pass_queues(attempt, route, share * (1 - route.errors), backlogs)

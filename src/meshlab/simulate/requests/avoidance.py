@@ -1,16 +1,16 @@
 """How a proxy or a pool of connections avoids a bad replica that is still in the Service.
 
-- A proxy's health check of a silent replica fails twice. A replica that returns must pass it twice.
+- A proxy's health check of an unresponsive replica fails twice. A replica that returns must pass it twice.
 - A proxy cannot connect to a replica that has exited or left the Service, and sends those requests to another one,
   whatever its `retries`.
-- A silent replica fills the proxy's `max-in-flight`. It then gets only that many requests in each timeout.
+- An unresponsive replica fills the proxy's `max-in-flight`. It then gets only that many requests in each timeout.
 - A pool closes a connection whose request fails, and keeps the others. So the dead replica costs about one request for
   each connection that the pool needs, however long it stays in the Service. So does one that returns errors, if the
   others can take its load.
 - A connection of a pool carries one request at a time, so each replica gets requests in proportion to its speed.
 
 A `Routing` has, for each group of callers (origin), the routes that share its requests. A route to a dead replica has
-no `queues`; otherwise the last queue is the replica. A silent replica never answers, so its requests time out.
+no `queues`; otherwise the last queue is the replica. An unresponsive replica never answers, so its requests time out.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from meshlab.model.chains.request_settings import CallerSettings
     from meshlab.simulate.requests.routes import Route, Routing
 
-_CHECKS, _CHECKS_IF_SILENT = 1.5, 3.5
-"""The mean intervals until two checks have ended. One of a silent replica takes a further interval to time out."""
+_CHECKS, _CHECKS_IF_UNRESPONSIVE = 1.5, 3.5
+"""The mean intervals until two checks have ended. One of an unresponsive replica takes a further interval to time out."""
 
 
 class Change(NamedTuple):
@@ -38,7 +38,7 @@ class Change(NamedTuple):
     routing: Routing
 
 
-class _Reaction(NamedTuple):
+class _Response(NamedTuple):
     """Some seconds after it began to fail, a replica gets only a `part` of its share."""
 
     after_s: float
@@ -47,7 +47,7 @@ class _Reaction(NamedTuple):
 
 
 class Avoidance:
-    """The reactions of one Service's callers. `service_s` is the mean time of a request."""
+    """The responses of one Service's callers. `service_s` is the mean time of a request."""
 
     def __init__(self, callers: CallerSettings, service_s: float) -> None:
         self._callers = callers
@@ -55,35 +55,35 @@ class Avoidance:
         check_interval_s = callers.proxy.check_interval_s if callers.proxy else 0.0
         self._return_s = _CHECKS * check_interval_s
         """How long the proxy keeps a replica out after it is back."""
-        self._list_reactions = cache_calls(self._find_reactions)
-        self._reroute = cache_calls(self._apply_reactions)
+        self._list_responses = cache_calls(self._find_responses)
+        self._reroute = cache_calls(self._apply_responses)
         self._is_pooled = callers.connections == "pooled" and not callers.proxy
 
     def settle(self, routing: Routing) -> Routing:
-        """Return a routing once the callers have reacted to all its failing replicas."""
-        return self._reroute(routing, self._list_reactions(routing))
+        """Return a routing once the callers have responded to all its failing replicas."""
+        return self._reroute(routing, self._list_responses(routing))
 
     def follow(self, changes: Sequence[Change], horizon_s: float) -> Iterator[Change]:
-        """Yield the changes, and those that the callers' reactions add."""
+        """Yield the changes, and those that the callers' responses add."""
         failing_since: dict[str, float] = {}
         trusted_from = dict.fromkeys(_list_alive(changes[0].routing), 0.0)
         ends = [*(change.time_s for change in changes[1:]), horizon_s]
         for (start_s, routing), end_s in zip(changes, ends, strict=True):
-            reactions = self._list_reactions(routing)
-            failing_since = {r.machine: failing_since.get(r.machine, start_s) for r in reactions}
+            responses = self._list_responses(routing)
+            failing_since = {r.machine: failing_since.get(r.machine, start_s) for r in responses}
             trusted_from = {m: trusted_from.get(m, start_s + self._return_s) for m in _list_alive(routing)}
-            times = {reaction: failing_since[reaction.machine] + reaction.after_s for reaction in reactions}
+            times = {response: failing_since[response.machine] + response.after_s for response in responses}
             later = {
                 time_s for time_s in (*times.values(), *trusted_from.values()) if start_s < time_s < end_s
             }
             for time_s in (start_s, *sorted(later)):
-                due = [reaction for reaction in reactions if times[reaction] <= time_s]
+                due = [response for response in responses if times[response] <= time_s]
                 for machine, from_s in trusted_from.items():
                     if time_s < from_s:  # it is back, but has not passed its health checks yet
-                        due.append(_Reaction(after_s=0.0, machine=machine, part=0.0))
+                        due.append(_Response(after_s=0.0, machine=machine, part=0.0))
                 yield Change(time_s, self._reroute(routing, tuple(due)))
 
-    def _find_reactions(self, routing: Routing) -> tuple[_Reaction, ...]:
+    def _find_responses(self, routing: Routing) -> tuple[_Response, ...]:
         if not (self._is_pooled or self._callers.proxy):
             return ()
         failing: dict[str, Route] = {}
@@ -91,51 +91,51 @@ class Avoidance:
         capacities: dict[str, float] = {}
         for weight, routes in zip(routing.weights, routing.routes, strict=True):
             for route in (route for route in routes if route.machine):
-                if route.errors or route.is_silent:
+                if route.errors or route.is_unresponsive:
                     failing[route.machine] = route
                     shares[route.machine] += weight * route.share
                 else:
                     capacities[route.machine] = routing.servers[route.queues[-1]].capacity
         can_shun_errors = self._is_pooled and routing.rate < sum(capacities.values())
         live_rate = routing.rate * (1 - sum(shares.values()))
-        reactions: list[_Reaction] = []
+        responses: list[_Response] = []
         for machine, route in failing.items():
             is_dead = not route.queues
             if is_dead or can_shun_errors:
-                reactions += self._react(route, routing.rate * shares[machine], live_rate)
-        return tuple(reactions)
+                responses += self._respond(route, routing.rate * shares[machine], live_rate)
+        return tuple(responses)
 
-    def _react(self, route: Route, dead_rate: float, live_rate: float) -> Iterator[_Reaction]:
-        """Yield the reactions to a replica that gets `dead_rate` requests per second, beside `live_rate` elsewhere."""
+    def _respond(self, route: Route, dead_rate: float, live_rate: float) -> Iterator[_Response]:
+        """Yield the responses to a replica that gets `dead_rate` requests per second, beside `live_rate` elsewhere."""
         proxy = self._callers.proxy
         if proxy:
-            is_refused = route.is_removed or not route.is_silent
-            after_s = 0.0 if is_refused else _CHECKS_IF_SILENT * proxy.check_interval_s
-            yield _Reaction(after_s, route.machine, part=0.0)
-        if proxy and proxy.max_in_flight and route.is_silent and dead_rate:
+            is_refused = route.is_removed or not route.is_unresponsive
+            after_s = 0.0 if is_refused else _CHECKS_IF_UNRESPONSIVE * proxy.check_interval_s
+            yield _Response(after_s, route.machine, part=0.0)
+        if proxy and proxy.max_in_flight and route.is_unresponsive and dead_rate:
             filled_s = proxy.max_in_flight / dead_rate
             if filled_s < self._callers.timeout_s:
                 # The other replicas take what it no longer does, so their shares stand for higher rates.
                 remaining_rate = proxy.max_in_flight / self._callers.timeout_s
                 part = remaining_rate / dead_rate * live_rate / (live_rate + dead_rate - remaining_rate)
-                yield _Reaction(filled_s, route.machine, part)
+                yield _Response(filled_s, route.machine, part)
         if self._is_pooled and live_rate > 0:
             # The pool has as many connections as were ever busy at once: the peak of a Poisson count.
             busy = (dead_rate + live_rate) * self._service_s
             connections = busy + 4 * math.sqrt(busy) + 3
             if route.queues:  # it answers, and only each error closes a connection
                 connections /= route.errors
-            elif not route.is_silent:
+            elif not route.is_unresponsive:
                 # A process that exits closes its idle connections, so only their replacements can fail.
                 connections *= dead_rate / (dead_rate + live_rate)
-            yield _Reaction(connections / live_rate, route.machine, part=0.0)
+            yield _Response(connections / live_rate, route.machine, part=0.0)
 
-    def _apply_reactions(self, routing: Routing, reactions: tuple[_Reaction, ...]) -> Routing:
-        """Return a routing after some reactions. An origin without another route keeps its failing ones."""
-        if not (reactions or self._is_pooled):
+    def _apply_responses(self, routing: Routing, responses: tuple[_Response, ...]) -> Routing:
+        """Return a routing after some responses. An origin without another route keeps its failing ones."""
+        if not (responses or self._is_pooled):
             return routing
         # The lowest part of each machine comes last, and so applies.
-        parts = {reaction.machine: reaction.part for reaction in sorted(reactions, key=lambda r: -r.part)}
+        parts = {response.machine: response.part for response in sorted(responses, key=lambda r: -r.part)}
 
         def reweigh(routes: tuple[Route, ...]) -> tuple[Route, ...]:
             speeds = _compare_speeds(routing, routes) if self._is_pooled else {}

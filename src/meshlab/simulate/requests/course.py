@@ -336,8 +336,8 @@ def apply_requests(prediction: Prediction, courses: Iterable[RequestCourse]) -> 
             else:
                 intervals += timeline.get_intervals(name)
         timelines.append(replace(timeline, intervals=tuple(intervals)))
-    outlooks = summarize_services(timelines, prediction.horizon, by_workload)
-    return replace(prediction, timelines=tuple(timelines), services=prediction.services | outlooks)
+    statistics = summarize_services(timelines, prediction.horizon, by_workload)
+    return replace(prediction, timelines=tuple(timelines), services=prediction.services | statistics)
 
 
 def follow_requests(topology: Topology, prediction: Prediction) -> dict[str, RequestCourse]:

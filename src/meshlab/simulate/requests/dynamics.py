@@ -90,12 +90,13 @@ class QueueDynamics:
 
     def follow(self, start: Step, routing: Routing, seconds: float) -> list[Step]:
         """Return the steps from the state after `start`. Only the last one may end before or after `seconds`."""
-        usual = self.settle(routing, False)
-        routing = usual.routing
+        # Most routings of a recovery end before the queues come near their steady state.
+        get_usual = partial(self.settle, routing, False)
+        routing = self._complete(routing)
         if start.routing == routing and math.isinf(start.seconds):
             return [start]
         steps: list[Step] = []
-        for step in _iter_steps(start, usual, self._get_next, self._get_rest):
+        for step in _iter_steps(start, routing, get_usual, self._get_next, self._get_rest):
             if step.seconds > seconds and math.isfinite(step.seconds):
                 # Rounding the length lets other replicates share the step.
                 rounded_s = round(seconds / self._shortest_s, 1) * self._shortest_s
@@ -129,7 +130,8 @@ def _find_steady_state(retrying: Retrying, routing: Routing, overloaded: bool, /
         usual = _find_balance(retrying, routing, False)
     else:
         start, usual = _find_balance(retrying, replace(routing, rate=0.0), False), balance
-    *_, last = _iter_steps(start, usual, partial(_take_coarse_step, retrying), partial(_find_rest, retrying))
+    get_next, get_rest = partial(_take_coarse_step, retrying), partial(_find_rest, retrying)
+    *_, last = _iter_steps(start, routing, lambda: usual, get_next, get_rest)
     return last
 
 
@@ -154,28 +156,33 @@ def _take_coarse_step(retrying: Retrying, previous: Step, routing: Routing) -> S
 
 def _iter_steps(
     step: Step,
-    usual: Step,
+    routing: Routing,
+    get_usual: Callable[[], Step],
     get_next: Callable[[Step, Routing], Step],
     get_rest: Callable[[Step, Step], Step],
 ) -> Iterator[Step]:
-    """Yield the steps after `step`, up to an infinite one. `usual` is where their routing leads from empty queues."""
+    """Yield the steps after `step`, up to an infinite one. The usual step is where empty queues lead."""
     removals: Counter[str] = Counter()
     steps: list[Step] = []
     first_averaged = _MAX_STEPS // 2
-    last_removal = _LAST_REMOVAL_OF_COLLAPSE if _is_steady(usual) else _LAST_REMOVAL
-    while len(steps) < _MAX_STEPS and max(removals.values(), default=0) < last_removal:
-        previous, step = step, get_next(step, usual.routing)
+    while len(steps) < _MAX_STEPS:
+        previous, step = step, get_next(step, routing)
         if _is_steady(step):
-            yield get_rest(step, usual)
+            yield get_rest(step, get_usual())
             return
         yield step
         steps.append(step)
         removals.update(step.readiness.removed - previous.readiness.removed)
-        if max(removals.values(), default=0) >= _SETTLING_REMOVALS:
-            first_averaged = min(first_averaged, len(steps))
-            if usual.cycle:
-                yield usual
-                return
+        most_removals = max(removals.values(), default=0)
+        if most_removals < _SETTLING_REMOVALS:
+            continue
+        first_averaged = min(first_averaged, len(steps))
+        usual = get_usual()
+        if usual.cycle:
+            yield usual
+            return
+        if most_removals >= (_LAST_REMOVAL_OF_COLLAPSE if _is_steady(usual) else _LAST_REMOVAL):
+            break
     yield _average(tuple(steps[first_averaged:]))
 
 

@@ -29,7 +29,7 @@ class Endpoint(NamedTuple):
     """A replica that gets requests. `failure` says why they fail, and is empty if they do not.
 
     `delay_s` and `loss` are what faults add to the round trip, and to the packet loss in each direction. A failed
-    replica that `is_silent` lets its callers time out; any other refuses them at once. One that `is_removed` from
+    replica that `is_unresponsive` lets its callers time out; any other refuses them at once. One that `is_removed` from
     the Service still gets requests from a proxy.
     """
 
@@ -37,7 +37,7 @@ class Endpoint(NamedTuple):
     failure: str = ""
     delay_s: float = 0.0
     loss: float = 0.0
-    is_silent: bool = False
+    is_unresponsive: bool = False
     is_removed: bool = False
 
 
@@ -167,8 +167,8 @@ class ServiceInstant(ABC):
 
     def _build_removed_endpoint(self, machine: str) -> Endpoint:
         failure = f"the proxy still sends requests to {machine}, which has left the Service"
-        is_silent = self.serves(machine) or not self.has_exited(machine)
-        return Endpoint(machine, failure, is_silent=is_silent, is_removed=True)
+        is_unresponsive = self.serves(machine) or not self.has_exited(machine)
+        return Endpoint(machine, failure, is_unresponsive=is_unresponsive, is_removed=True)
 
     def _build_view(self, origin: Origin) -> View:
         can_call = self.serves if origin.is_assumed else self.is_running
@@ -188,7 +188,7 @@ class ServiceInstant(ABC):
 
     def _build_endpoint(self, machine: str, client: str = "") -> Endpoint:
         if failure := self._explain(machine, client):
-            return Endpoint(machine, failure, is_silent=not self.has_exited(machine))
+            return Endpoint(machine, failure, is_unresponsive=not self.has_exited(machine))
         return Endpoint(machine)
 
     def _build_remote_endpoint(self, machine: str, client: str) -> Endpoint:
@@ -197,7 +197,7 @@ class ServiceInstant(ABC):
         if (path := self.find_path(client, machine)) is None:
             place = self.topology.machine(client).place
             return Endpoint(
-                machine, f"no network path from {place} to {self.service.main.name}", is_silent=True
+                machine, f"no network path from {place} to {self.service.main.name}", is_unresponsive=True
             )
         delay_s, loss = path
         return Endpoint(machine, delay_s=delay_s, loss=loss)

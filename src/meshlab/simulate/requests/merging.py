@@ -44,7 +44,7 @@ def merge_equal_replicas(routing: Routing) -> MergedRouting:
 def _describe(route: Route, routing: Routing) -> Hashable:
     """Return what a route has in common with those to equal replicas."""
     if not route.queues:
-        return route.share, route.failure, route.is_silent
+        return route.share, route.failure, route.is_unresponsive
     *channels, replica = route.queues
     return route.share, route.errors, route.path, route.probe, routing.servers[replica], *channels
 

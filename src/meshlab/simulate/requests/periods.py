@@ -1,6 +1,6 @@
 """Combine the attempts of requests, first tries and retries, into the outcomes of whole requests.
 
-A request fails only if all its attempts do, and counts at the time of the first. A `Step` is a stretch of time with one
+A request fails only if all its attempts do, and counts at the time of the first. A `Step` is an interval with one
 `Attempt` for each group of callers (origin): the share `quick` fails at once, and the share `late` times out. If a step
 has a `cycle`, it stands for those steps repeating for ever.
 """

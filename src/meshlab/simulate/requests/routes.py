@@ -63,7 +63,7 @@ class Route(NamedTuple):
     """The `share` of an origin's requests that goes to the replica on `machine`.
 
     `queues` names the uplinks and links on the way, and then the replica. A route without them is dead. `failure` says
-    why the share `errors` fails at once, or why a route that `is_silent` never answers. `is_removed` is that of
+    why the share `errors` fails at once, or why a route that `is_unresponsive` never answers. `is_removed` is that of
     its `Endpoint`.
 
     `QueueDynamics` adds the `probe` that waits in the replica's queue, and the share `network_late` that the path
@@ -74,7 +74,7 @@ class Route(NamedTuple):
     machine: str = ""
     failure: str = ""
     errors: float = 0.0
-    is_silent: bool = False
+    is_unresponsive: bool = False
     path: Path | None = None
     queues: tuple[str, ...] = ()
     is_removed: bool = False
@@ -349,8 +349,8 @@ def _build_dead_route(share: float, endpoint: Endpoint) -> Route:
         share,
         endpoint.machine,
         endpoint.failure,
-        errors=0.0 if endpoint.is_silent else 1.0,
-        is_silent=endpoint.is_silent,
+        errors=0.0 if endpoint.is_unresponsive else 1.0,
+        is_unresponsive=endpoint.is_unresponsive,
         is_removed=endpoint.is_removed,
     )
 

@@ -28,7 +28,7 @@ BlockOutcome = Literal["cleared", "gave-up", "still-blocked"]
 _OUTCOMES_WORST_FIRST = ("still-blocked", "gave-up", "cleared")
 _COMPLETED_OUTCOMES = ("done", "forced")
 _DEFAULT_GRACE_S = 30.0
-_OBSTACLES = {
+_BLOCKERS = {
     "budget": "the disruption budget {budget} refuses to evict {workload}",
     "pod-terminating": "a pod of {workload} stays Terminating",
     "node-not-ready": "the node is not Ready",
@@ -57,9 +57,9 @@ class NodeOutlook:
 
 @dataclass(frozen=True)
 class BlockOutlook:
-    """An obstacle to an operation. The times cover the replicates in which it occurs; `share` is their share.
+    """A blocker to an operation. The times cover the replicates in which it occurs; `share` is their share.
 
-    `outcome` is the worst in any replicate: the obstacle ``cleared``, the drain ``gave-up``, or it is
+    `outcome` is the worst in any replicate: the blocker ``cleared``, the drain ``gave-up``, or it is
     ``still-blocked`` at the horizon, in which case the durations are lower bounds.
     """
 
@@ -84,7 +84,7 @@ class BlockOutlook:
     @property
     def obstacle(self) -> str:
         """What blocks the operation, as a clause."""
-        return _OBSTACLES[self.reason].format(budget=self.budget, workload=self.workload)
+        return _BLOCKERS[self.reason].format(budget=self.budget, workload=self.workload)
 
 
 @dataclass(frozen=True)
@@ -122,7 +122,7 @@ class MaintenanceOutlook:
 
     @property
     def verdict(self) -> str:
-        """Whether and when the maintenance ends, and its worst obstacle."""
+        """Whether and when the maintenance ends, and its worst blocker."""
         if self.duration_p50_s is None:
             text = "does not finish"
         else:
@@ -244,14 +244,14 @@ def _summarize_node(records: Sequence[NodeMaintenance], horizon: float) -> NodeO
 
 
 def _summarize_blocks(runs: Sequence[MaintenanceTimeline]) -> tuple[BlockOutlook, ...]:
-    """Return one entry for each obstacle. A run can meet the same obstacle several times."""
+    """Return one entry for each blocker. A run can meet the same blocker several times."""
     occurrences: dict[tuple[str, str, str, BlockReason], dict[int, list[Block]]] = {}
     for number, run in enumerate(runs):
         for block in run.blocks:
             key = (block.machine, block.workload, block.budget, block.reason)
             occurrences.setdefault(key, {}).setdefault(number, []).append(block)
     horizon = runs[0].horizon
-    outlooks = []
+    statistics = []
     for (machine, workload, budget, reason), blocks_by_run in occurrences.items():
         all_blocks = [block for blocks in blocks_by_run.values() for block in blocks]
         worst = min(all_blocks, key=lambda block: _OUTCOMES_WORST_FIRST.index(_classify_block(block)))
@@ -259,7 +259,7 @@ def _summarize_blocks(runs: Sequence[MaintenanceTimeline]) -> tuple[BlockOutlook
             sum(min(block.end, horizon) - block.start for block in blocks)
             for blocks in blocks_by_run.values()
         ]
-        outlooks.append(
+        statistics.append(
             BlockOutlook(
                 machine,
                 workload,
@@ -274,7 +274,7 @@ def _summarize_blocks(runs: Sequence[MaintenanceTimeline]) -> tuple[BlockOutlook
             )
         )
     return tuple(
-        sorted(outlooks, key=lambda o: (_OUTCOMES_WORST_FIRST.index(o.outcome), -o.share * o.blocked_p50_s))
+        sorted(statistics, key=lambda o: (_OUTCOMES_WORST_FIRST.index(o.outcome), -o.share * o.blocked_p50_s))
     )
 
 

@@ -33,9 +33,9 @@ class Prediction:
             return (NO_SERVICES,)
         notes = list(self.maintenance.notes) if self.maintenance else []
         down = [
-            f"{name} ({round((1 - outlook.recovered) * self.replicates)} of {self.replicates} replicates)"
-            for name, outlook in self.services.items()
-            if outlook.truncated
+            f"{name} ({round((1 - statistics.recovered) * self.replicates)} of {self.replicates} replicates)"
+            for name, statistics in self.services.items()
+            if statistics.truncated
         ]
         if down:
             notes.append(
@@ -65,8 +65,8 @@ class Prediction:
 
         def distance(timeline: Timeline) -> float:
             return sum(
-                abs(timeline.downtime(name) - outlook.p50) / max(outlook.p95 - outlook.p05, 1.0)
-                for name, outlook in self.services.items()
+                abs(timeline.downtime(name) - statistics.p50) / max(statistics.p95 - statistics.p05, 1.0)
+                for name, statistics in self.services.items()
             )
 
         return min(self.timelines, key=distance)
@@ -100,7 +100,7 @@ class Prediction:
             "seed": self.seed,
             "replicates": self.replicates,
             "intervals": intervals,
-            "services": {name: outlook.to_dict() for name, outlook in self.services.items()},
+            "services": {name: statistics.to_dict() for name, statistics in self.services.items()},
         }
         if self.maintenance:
             document["maintenance"] = self.maintenance.to_dict()

@@ -38,23 +38,6 @@ if TYPE_CHECKING:
     from meshlab.simulate.parameters import Parameters
 
 
-def simulate_replicate(
-    topology: Topology,
-    scenario: Scenario,
-    parameters: Parameters,
-    underlay: Underlay,
-    seed: int,
-    number: int,
-    parts: bool = False,
-) -> Timeline:
-    """Return the timeline of replicate `number`.
-
-    If `parts` is true, also fill in `Timeline.parts`, the histories of single members, kubelets and tunnels.
-    """
-    timeline, _ = simulate_layers(topology, scenario, parameters, underlay, seed, number, parts)
-    return timeline
-
-
 def simulate_layers(
     topology: Topology,
     scenario: Scenario,
@@ -64,7 +47,10 @@ def simulate_layers(
     number: int,
     parts: bool = False,
 ) -> tuple[Timeline, LayerResults]:
-    """Return the timeline of `simulate_replicate` and the output of the layers behind it."""
+    """Return the timeline of replicate `number`, and the output of the layers behind it.
+
+    If `parts` is true, also fill in `Timeline.parts`, the histories of single members, kubelets and tunnels.
+    """
     horizon = scenario.horizon
     infrastructure = Infrastructure(topology, scenario, parameters, underlay, RandomStreams(seed, number))
     app_pods, maintenance = simulate_pods(infrastructure)

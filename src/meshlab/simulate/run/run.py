@@ -22,7 +22,7 @@ from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.run.dask_jobs import map_on_dask
 from meshlab.simulate.run.maintenance_outlook import list_maintenance_assumptions
 from meshlab.simulate.run.prediction import Prediction
-from meshlab.simulate.run.replicate import simulate_layers, simulate_replicate
+from meshlab.simulate.run.replicate import simulate_layers
 from meshlab.simulate.scenario.checks import check_scenario
 from meshlab.simulate.scenario.not_ready import with_not_ready_nodes
 from meshlab.simulate.scenario.scenario import Scenario
@@ -151,10 +151,11 @@ def simulate_with_parts(
     The scenario must already be validated, and the parameters merged with the topology.
     """
     underlay = build_underlay(topology, scenario)
-    return [
-        simulate_replicate(topology, scenario, parameters, underlay, seed, number=n, parts=True)
+    runs = (
+        simulate_layers(topology, scenario, parameters, underlay, seed, n, parts=True)
         for n in range(replicates)
-    ]
+    )
+    return [timeline for timeline, _ in runs]
 
 
 def _run_batches(
@@ -169,7 +170,8 @@ def _run_batches(
     if not scheduler and (workers == 1 or replicates == 1):
         underlay = build_underlay(topology, scenario)
         for number in range(replicates):
-            yield [simulate_replicate(topology, scenario, parameters, underlay, seed, number)]
+            timeline, _ = simulate_layers(topology, scenario, parameters, underlay, seed, number)
+            yield [timeline]
         return
     # Aim for four chunks per worker. The size of a Dask cluster is not known here, so assume eight workers.
     target_chunks = 4 * (8 if scheduler else workers)
@@ -256,5 +258,6 @@ def _run_job(job: ReplicateJob) -> list[Timeline]:
     for number in numbers:
         if _stop_event is not None and _stop_event.is_set():
             break
-        timelines.append(simulate_replicate(topology, scenario, parameters, underlay, seed, number))
+        timeline, _ = simulate_layers(topology, scenario, parameters, underlay, seed, number)
+        timelines.append(timeline)
     return timelines

@@ -192,7 +192,7 @@ def _evaluate_workloads(failures: PermanentFailures) -> tuple[WorkloadState, ...
         replicas = moved = 0
         ready_nodes = []
         for member in _list_covered_workloads(topology, workload):
-            before, after = failures.get_initial_nodes(member), failures.get_ready_nodes(member)
+            before, after = failures.initial_nodes_of(member), failures.get_ready_nodes(member)
             replicas += len(before)
             moved += sum(node not in ("", initial) for initial, node in zip(before, after, strict=True))
             if failures.works(member):
@@ -318,7 +318,7 @@ def _explain_workload(
 def _explain_unready_pod(failures: PermanentFailures, workload: Workload) -> tuple[str, str]:
     topology = failures.topology
     if workload.is_managed:
-        bound_nodes = failures.get_initial_nodes(workload)
+        bound_nodes = failures.initial_nodes_of(workload)
     else:
         bound_nodes = failures.placement.nodes[workload.name]
     if lost_node := next((node for node in bound_nodes if node and not failures.running(node)), ""):
@@ -332,7 +332,7 @@ def _explain_unready_pod(failures: PermanentFailures, workload: Workload) -> tup
             return "too-slow", f"{stale_node} falls behind, because the remaining uplink is too slow"
         return "no-internet", f"{stale_node} cannot reach the internet, so it receives no new blocks"
     for replica in sorted(failures.find_unready_replicas(workload)):
-        if node := failures.get_initial_nodes(workload)[replica]:
+        if node := failures.initial_nodes_of(workload)[replica]:
             return "not-ready", f"its pod on {node} is not Ready"
     if all(bound_nodes) and not failures.works(topology.registry):
         return "image-pull", f"a rescheduled pod cannot pull its image: {topology.registry.name} is down"
@@ -425,20 +425,17 @@ class PermanentFailures(BooleanConditions):
     def runs_on(self, node: str) -> bool:
         return bool(node) and self.running(node)
 
-    def get_initial_nodes(self, workload: Workload) -> Sequence[str]:
+    def initial_nodes_of(self, workload: Workload) -> Sequence[str]:
         """Return the machine of each pod before the failures."""
         if not workload.is_managed:  # Only these are placed by the scheduler.
             return self._failover.initial.nodes[workload.name]
         joined_nodes = replica_hosts(self.topology, workload)
         return [name if name in joined_nodes else "" for name in workload.machines[: workload.replicas]]
 
-    def initial_nodes_of(self, workload: Workload) -> Sequence[str]:
-        return self.get_initial_nodes(workload)
-
     def nodes_of(self, component: Component) -> Sequence[str]:
         if not isinstance(component, Workload):
             return super().nodes_of(component)
-        nodes = list(self.get_initial_nodes(component))
+        nodes = list(self.initial_nodes_of(component))
         if not component.is_managed:  # Vault and chain pods are never rescheduled.
             # A node that is only cut off does not learn of the eviction, so its pod keeps running.
             pods = zip(self._list_started_nodes(component), nodes, strict=True)
@@ -453,7 +450,7 @@ class PermanentFailures(BooleanConditions):
         if self.works(self.topology.registry):
             return nodes
         with_image = list_image_nodes(self.topology, workload)
-        pods = zip(nodes, self.get_initial_nodes(workload), strict=True)
+        pods = zip(nodes, self.initial_nodes_of(workload), strict=True)
         return [node if node == initial or node in with_image else "" for node, initial in pods]
 
     def find_unready_replicas(self, workload: Workload) -> set[int]:
@@ -463,12 +460,12 @@ class PermanentFailures(BooleanConditions):
         stated = workload.unready_replicas
         if not (stopped or stated):
             return set()
-        nodes = enumerate(self.get_initial_nodes(workload))
+        nodes = enumerate(self.initial_nodes_of(workload))
         return {replica for replica, node in nodes if node in stopped or replica in stated}
 
     def list_pods(self, workload: Workload) -> list[Instance[bool]]:
         pods = []
-        nodes = zip(self.get_initial_nodes(workload), self.nodes_of(workload), strict=True)
+        nodes = zip(self.initial_nodes_of(workload), self.nodes_of(workload), strict=True)
         if not self.works(workload):
             return []
         for replica, (initial, current) in enumerate(nodes):

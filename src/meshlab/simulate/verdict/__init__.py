@@ -6,5 +6,5 @@
 4. `finding` says which losses a Service survives, from the rows alone.
 5. `headlines` puts rows and findings into words.
 
-Every result that judges a chain reads `table.get_loss_table`, so no two of them can disagree.
+Every result that evaluates a chain reads `table.get_loss_table`, so no two of them can disagree.
 """

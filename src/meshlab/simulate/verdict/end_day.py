@@ -45,7 +45,7 @@ def find_end_day(
 ) -> EndDay | None:
     """Return when a Service first fails a level, which is that of N+1 if it is None; None if not by `last_day`.
 
-    A Service that starts later is judged from its start. None does not mean that the level holds: it may be unknown.
+    A Service that starts later is evaluated from its start. None does not mean that the level holds: it may be unknown.
     See `ResolvedDesign.look_ahead` for `quantile` and `growth`.
 
     Examples
@@ -69,15 +69,15 @@ def find_end_day(
             return EndDay(first, finding)
 
         @cache
-        def judge(days: int, name: str = running[0]) -> Finding:
+        def evaluate(days: int, name: str = running[0]) -> Finding:
             # These tables are read once, so they must not push today's out of the cache.
             return LossTable(design.look_ahead(days, quantile, growth)).judge(name, level)
 
         later = range(first + 1, following)
         proposal = _propose_position(finding, len(later))
-        position = _find_first(later, lambda days: judge(days).status is Status.FAILS, proposal)
+        position = _find_first(later, lambda days: evaluate(days).status is Status.FAILS, proposal)
         if position < len(later):
-            return EndDay(later[position], judge(later[position]))
+            return EndDay(later[position], evaluate(later[position]))
     return None
 
 

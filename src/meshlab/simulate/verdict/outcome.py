@@ -127,9 +127,9 @@ class Outcome:
     @cached_property
     def chains(self) -> list[LossRow]:
         """The rows of the chains whose state is known and lasting, worst first."""
-        doubtful = {*self.unknown, *self.uncertain}
-        doubtful.update(name for name, workload in self.workloads.items() if workload.interrupted)
-        rows = [row for name, row in self.rows.items() if name not in doubtful]
+        excluded = {*self.unknown, *self.uncertain}
+        excluded.update(name for name, workload in self.workloads.items() if workload.interrupted)
+        rows = [row for name, row in self.rows.items() if name not in excluded]
         return sorted(rows, key=_rank)
 
     @cached_property

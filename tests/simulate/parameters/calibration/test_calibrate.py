@@ -15,11 +15,11 @@ from meshlab.model import Distribution, InputError, Interval, State, Timeline
 from meshlab.model.spec import data_file, dump, load, parse, reference
 from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.parameters.calibration.calibrate import apply_calibration, calibrate
-from meshlab.simulate.parameters.calibration.histogram import Histogram
 from meshlab.simulate.parameters.calibration.histories import RecordedTimeline
 from meshlab.simulate.parameters.calibration_file import Calibration
 from meshlab.simulate.run.run import simulate
 from meshlab.simulate.scenario.scenario import Fault, Scenario
+from support.histograms import count_into_buckets
 
 EPOCH = 1_760_000_000.0
 SPEC = str(data_file("reference.yaml"))
@@ -40,7 +40,7 @@ def make_reboot_timeline(machine: str = "master-1", boot_s: float = 45.0) -> Tim
 def make_fsync_scrape(machine_median: float = 0.002) -> str:
     rng = np.random.default_rng(4)
     values = np.asarray(Distribution.lognormal(machine_median, 0.5).sample(rng, 3000))
-    histogram = Histogram.from_values(values, tuple(0.001 * 2**k for k in range(14)))
+    histogram = count_into_buckets(values, tuple(0.001 * 2**k for k in range(14)))
     rows, cumulative = [f"# scraped at: {EPOCH}"], 0
     for upper, count in zip((*histogram.edges[1:-1], "+Inf"), histogram.counts, strict=True):
         cumulative += count

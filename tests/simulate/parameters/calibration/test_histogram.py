@@ -9,6 +9,7 @@ import pytest
 
 from meshlab.model import Distribution
 from meshlab.simulate.parameters.calibration.histogram import Histogram, SparseHistogramError, fit_histogram
+from support.histograms import count_into_buckets
 
 ETCD_BUCKETS = tuple(0.001 * 2**k for k in range(14))
 """etcd's WAL fsync buckets: ExponentialBuckets(0.001, 2, 14)."""
@@ -17,7 +18,7 @@ ETCD_BUCKETS = tuple(0.001 * 2**k for k in range(14))
 def sample_histogram(
     truth: Distribution, count: int, seed: int, upper: tuple[float, ...] = ETCD_BUCKETS
 ) -> Histogram:
-    return Histogram.from_values(np.asarray(truth.sample(np.random.default_rng(seed), count)), upper)
+    return count_into_buckets(np.asarray(truth.sample(np.random.default_rng(seed), count)), upper)
 
 
 @pytest.mark.parametrize(
@@ -66,7 +67,7 @@ def test_overflow_bucket_is_right_censored() -> None:
 def test_bimodal_data_reports_a_poor_fit() -> None:
     rng = np.random.default_rng(0)
     values = np.where(rng.random(5000) < 0.5, 0.0005, 0.05) * np.exp(0.1 * rng.standard_normal(5000))
-    assert fit_histogram(Histogram.from_values(values, ETCD_BUCKETS)).goodness.distance > 0.1
+    assert fit_histogram(count_into_buckets(values, ETCD_BUCKETS)).goodness.distance > 0.1
 
 
 def test_too_few_measurements_are_rejected() -> None:
@@ -79,7 +80,7 @@ def test_single_bucket_is_rejected() -> None:
     with pytest.raises(
         SparseHistogramError, match=r"in 1 bucket \(between 0 and 0.001 s, with a mean of 0.0004 s\)"
     ):
-        fit_histogram(Histogram.from_values(values, ETCD_BUCKETS))
+        fit_histogram(count_into_buckets(values, ETCD_BUCKETS))
 
 
 def test_two_buckets_need_the_sum() -> None:

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from meshlab.model.resolved_design import resolve
 from meshlab.simulate.availability.chains.daily_cycle import DailyCycle
 from meshlab.simulate.availability.chains.single_failures import FailureClass, list_failure_classes
+from meshlab.simulate.availability.trees.delays import estimate_detection_seconds
 from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.requests.endpoints import SettledInstant, UnnoticedInstant
 from meshlab.simulate.requests.model import ChainRequests, Demand, Latency
@@ -155,8 +156,7 @@ class ChainYear:
         if all(map(instant.has_contact, lost)):
             has_exited = not all(map(state.works, self._service.workloads))
             return mean("service.exit-report" if has_exited else "service.readiness-probe")
-        # The node is lost, so Kubernetes waits for its lease to expire.
-        return mean("node.grace") - mean("node.lease-phase") + mean("node.monitor")
+        return estimate_detection_seconds(self._parameters)
 
 
 def _list_lost(instant: SettledInstant) -> list[str]:

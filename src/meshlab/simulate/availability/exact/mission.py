@@ -9,7 +9,7 @@ import numpy as np
 
 from meshlab.simulate.availability.diagrams.compiler import CompiledCircuit
 from meshlab.simulate.availability.exact.evaluate import evaluate_gradient, evaluate_probabilities
-from meshlab.simulate.availability.trees.rates import ComponentRates
+from meshlab.simulate.availability.trees.rates import NEVER_FAILS, ComponentRates
 
 _QUADRATURE_POINTS = 24
 
@@ -46,8 +46,7 @@ def analyse_mission(
     """
     abscissas, weight = np.polynomial.legendre.leggauss(_QUADRATURE_POINTS)
     times = np.append((abscissas + 1) / 2 * seconds, seconds)
-    never_fails = ComponentRates(0.0, 1.0)
-    event_rates = [rates.get(name, never_fails) for name in compiled.events]
+    event_rates = [rates.get(name, NEVER_FAILS) for name in compiled.events]
     p_down = np.array([[rate.unavailability_at(float(t)) for t in times] for rate in event_rates]).reshape(
         len(event_rates), len(times)
     )
@@ -69,8 +68,7 @@ def analyse_mission(
 
 def outages_per_second(compiled: CompiledCircuit, rates: Mapping[str, ComponentRates]) -> float:
     """Return the steady-state failure frequency of a coherent structure."""
-    never_fails = ComponentRates(0.0, 1.0)
-    event_rates = [rates.get(name, never_fails) for name in compiled.events]
+    event_rates = [rates.get(name, NEVER_FAILS) for name in compiled.events]
     p_down = np.array([rate.unavailability for rate in event_rates])
     _, birnbaum = evaluate_gradient(compiled, p_down[:, None])
     return float(

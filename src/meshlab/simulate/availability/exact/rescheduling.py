@@ -202,7 +202,7 @@ class Rescheduling:
         """Return how many of a workload's pods fit on a few spare nodes and, if it needs several, on its
         current nodes.
 
-        The second value counts all nodes with room. It is 0 if a pod on one node can rule out another node.
+        The second value counts all nodes with free capacity. It is 0 if a pod on one node can rule out another node.
         """
         state = self._scheduler_state
         cluster = self._scheduler_state.cluster

@@ -189,7 +189,7 @@ def availability(
     """Compute the exact availability of every service, or of one, from failure rates and repair times.
 
     Components fail and are repaired independently; a shared dependency (zone, site, link, group, software) is a
-    component of its own. Pods are rescheduled after the eviction delay if the control plane works and there is room.
+    component of its own. Pods are rescheduled after the eviction delay if the control plane works and they fit.
     A blockchain node is down until it is in sync again; see `trees.chain_recovery`, `trees.client_faults` and
     `trees.restarts`. Bad changes, DNS, providers and proxies are in `trees.common_causes`. A chain is also down
     while an overload fails nearly all its requests; see `trees.overloads`. Workloads that start later do not count.
@@ -217,7 +217,7 @@ def availability(
 
     def solve(cluster: Topology, names: Sequence[str]) -> dict[str, ServiceAvailability]:
         overloads = _find_overloads(cluster, names)
-        solver = _ServiceSolver(cluster, overloads, top, mission_seconds, samples, seed, objective)
+        solver = _ServiceSolver(cluster, overloads, samples, seed, top, mission_seconds, objective)
         formulas = structure(cluster, only=names)
         return {name: solver.solve(name, formula, bool(service)) for name, formula in formulas.items()}
 
@@ -250,19 +250,21 @@ class Downtime:
     """The events that it depends on; only from `sample_downtime`."""
 
 
-type Stretch = Callable[[str], NDArray[np.float64]]
+type DurationFactors = Callable[[str], NDArray[np.float64]]
 """Returns the samples of an event's mean duration, as multiples of the usual one."""
 
 
 def sample_downtime(
-    topology: Topology, service: str, samples: int = SAMPLES, seed: int = SEED, stretch: Stretch | None = None
+    topology: Topology,
+    service: str,
+    samples: int = SAMPLES,
+    seed: int = SEED,
+    duration_factors: DurationFactors | None = None,
 ) -> Downtime:
     """Return the `stopped_unavailability` of one service, without its causes."""
     topology = resolve(topology).topology
     formula = structure(topology, only=[service])[service]
-    downtime = _ServiceSolver(
-        topology=topology, overloads={}, top=0, seconds=None, samples=samples, seed=seed
-    ).sample(service, formula, {}, stretch)
+    downtime = _ServiceSolver(topology, {}, samples, seed).sample(service, formula, {}, duration_factors)
     return replace(downtime, events=list_events(formula))
 
 
@@ -280,14 +282,7 @@ class DowntimeSolver:
         names = topology.service_names if services is None else services
         if not names:
             return {}
-        solver = _ServiceSolver(
-            topology=topology,
-            overloads=_find_overloads(topology, names),
-            top=0,
-            seconds=None,
-            samples=1,
-            seed=SEED,
-        )
+        solver = _ServiceSolver(topology, _find_overloads(topology, names), samples=1, seed=SEED)
         formulas = structure(topology, only=names)
         return {name: solver.sample(name, formulas[name], self._results).point for name in names}
 
@@ -331,10 +326,10 @@ class _ServiceSolver:
         self,
         topology: Topology,
         overloads: Mapping[str, Sequence[Overload]],
-        top: int,
-        seconds: float | None,
         samples: int,
         seed: int,
+        top: int = 0,
+        seconds: float | None = None,
         objective: float | None = None,
     ) -> None:
         self._topology = topology
@@ -399,7 +394,7 @@ class _ServiceSolver:
         service: str,
         formula: Formula,
         shared: dict[tuple[Formula, tuple[object, ...]], Downtime],
-        stretch: Stretch | None = None,
+        duration_factors: DurationFactors | None = None,
     ) -> Downtime:
         """Return only the unavailability. `shared` holds results by shape and rates, across topologies."""
         shape, names = self._find_shape(service, formula)
@@ -410,7 +405,7 @@ class _ServiceSolver:
             rates = tuple(extended.get(name) or self._rate_parameters.get(name) for name in components)
             if (shape, rates) not in shared:
                 diagrams = self._compile(service, shape)
-                shared[shape, rates] = self._evaluate_downtime(diagrams, names, extended, stretch)
+                shared[shape, rates] = self._evaluate_downtime(diagrams, names, extended, duration_factors)
             self._downtimes[key] = shared[shape, rates]
         return self._downtimes[key]
 
@@ -434,7 +429,7 @@ class _ServiceSolver:
         diagrams: CompiledCircuit,
         names: Mapping[str, str],
         extended: Mapping[str, Reliability],
-        stretch: Stretch | None = None,
+        duration_factors: DurationFactors | None = None,
     ) -> Downtime:
         # One row per failure event. Column 0 holds the point estimate and the others the samples.
         unavailabilities = np.zeros((len(diagrams.events), 1 + self._zero_draws.size))
@@ -444,8 +439,8 @@ class _ServiceSolver:
                 extended[name].unavailability if name in extended else self._unavailabilities.get(name, 0.0)
             )
             row[1:] = self._get_draws(name, extended)
-            if stretch:
-                down = row[1:] * stretch(name)
+            if duration_factors:
+                down = row[1:] * duration_factors(name)
                 row[1:] = down / (down + 1 - row[1:])
         results = evaluate_probabilities(diagrams, unavailabilities)
         return Downtime(float(results[0]), results[1:])

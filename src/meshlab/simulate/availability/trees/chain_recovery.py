@@ -22,7 +22,7 @@ from meshlab.model.health.serving import control_plane_available, list_dependenc
 from meshlab.model.health.shortages import get_chain_shortages
 from meshlab.model.network.internet import get_internet_routes
 from meshlab.simulate.availability.trees.client_faults import collect_client_faults, list_client_faults
-from meshlab.simulate.parameters import Parameters
+from meshlab.simulate.parameters.overrides import get_distribution
 from meshlab.simulate.run.steady_state import PermanentFailures
 
 if TYPE_CHECKING:
@@ -120,9 +120,9 @@ def extend_stop(outage: ReplicaOutage) -> Distribution:
 
 def build_restart(topology: Topology, chain: Workload, machine: str) -> ReplicaOutage:
     """Return the outage of a replica whose pod is restarted."""
-    measured = dict(topology.inputs.parameters).get("pod.restart")
-    stop = measured or Parameters.defaults().distribution("pod.restart")
-    return ReplicaOutage(estimate_recovery(topology, chain, machine), stop)
+    return ReplicaOutage(
+        estimate_recovery(topology, chain, machine), get_distribution(topology, "pod.restart")
+    )
 
 
 def _get_reliability(component: Component) -> Reliability | None:
@@ -159,8 +159,10 @@ def _iter_outages(
         evicts = (
             chain.evictable and not node_ready(failures, machine.name) and control_plane_available(failures)
         )
-        eviction_s = _get_mean(topology, "node.grace") + _get_mean(topology, "node.toleration")
-        start_s = _get_mean(topology, "pod.restart")
+        eviction_s = (
+            get_distribution(topology, "node.grace").mean + get_distribution(topology, "node.toleration").mean
+        )
+        start_s = get_distribution(topology, "pod.restart").mean
         yield (
             name,
             ReplicaOutage(
@@ -172,18 +174,8 @@ def _iter_outages(
 def _compute_disk_share(topology: Topology, machine: Machine, reliability: Reliability) -> float:
     """Return the fraction of a machine's failures in which it loses a data disk."""
     disk_count = max(1, sum(not disk.system for disk in machine.disks))
-    yearly_losses = disk_count * _get_mean(topology, "disk.yearly-loss")
+    yearly_losses = disk_count * get_distribution(topology, "disk.yearly-loss").mean
     return min(1.0, yearly_losses / (reliability.rate * UNITS["duration"]["y"]))
-
-
-def _get_mean(topology: Topology, parameter: str) -> float:
-    measured = dict(topology.inputs.parameters).get(parameter)
-    return measured.mean if measured else _get_default_mean(parameter)
-
-
-@lru_cache(maxsize=64)
-def _get_default_mean(parameter: str) -> float:
-    return Parameters.defaults().value(parameter)
 
 
 @lru_cache(maxsize=32)

@@ -11,6 +11,7 @@ from meshlab.model import Reliability, Topology, Workload
 from meshlab.model.tables.chain_clients import list_clients
 from meshlab.model.topology_cache import cache_per_topology
 from meshlab.simulate.parameters import Parameters
+from meshlab.simulate.parameters.overrides import get_distribution
 
 _LABEL = "fault"
 _DURATION = "chain.software-repair"
@@ -92,7 +93,7 @@ def _name_event(client: str, main: Workload) -> str:
 def _estimate_reliability(topology: Topology, users: Sequence[Workload]) -> Reliability:
     """Return the faults of one client. The highest rate that one of its workloads states applies to all of them."""
     defaults, measured = Parameters.defaults(), dict(topology.inputs.parameters)
-    repair = measured.get(_DURATION) or defaults.distribution(_DURATION)
+    repair = get_distribution(topology, _DURATION)
     name = f"{users[0].role}.software-faults"
     rates, source = (0.0, 0.0, 0.0), ""
     if stated := [user.software_faults for user in users if user.software_faults is not None]:

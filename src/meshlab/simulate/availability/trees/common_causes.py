@@ -31,6 +31,7 @@ from meshlab.simulate.availability.trees.formula import (
     get_threshold,
 )
 from meshlab.simulate.parameters import Parameters
+from meshlab.simulate.parameters.overrides import get_distribution
 
 _PER_YEAR = UNITS["frequency"]["/y"]
 
@@ -118,7 +119,7 @@ def _estimate_reliability(
 ) -> Reliability:
     """The highest stated rate applies; or else the user's parameter; or else the default, with its range."""
     defaults, measured = Parameters.defaults(), dict(topology.inputs.parameters)
-    duration = measured.get(cause.duration_parameter) or defaults.distribution(cause.duration_parameter)
+    duration = get_distribution(topology, cause.duration_parameter)
     rates = [rate for rate in stated if rate is not None]
     if not rates and cause.rate_parameter in measured:
         rates = [measured[cause.rate_parameter].mean * _PER_YEAR]

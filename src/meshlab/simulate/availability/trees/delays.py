@@ -7,10 +7,11 @@ other component. "X failover delay" is the same for the promotion of a database 
 
 from __future__ import annotations
 
-from functools import cache, lru_cache
+from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model.platform.pod_replacement import find_failover_blocker
+from meshlab.simulate.parameters import Parameters
 
 if TYPE_CHECKING:
     from meshlab.model import Distribution, Topology, Workload
@@ -27,26 +28,19 @@ class Delay(NamedTuple):
     seconds: float
 
 
-@cache
-def _get_default_mean(parameter: str) -> float:
-    from meshlab.simulate.parameters import Parameters
-
-    return Parameters.defaults().distribution(parameter).mean
-
-
-def _get_detection_seconds() -> float:
-    """Return the mean time from the failure of a node until it is marked Unknown."""
+def estimate_detection_seconds(parameters: Parameters) -> float:
+    """Return the mean time from the failure of a node until its lease has expired and it is marked Unknown."""
     return (
-        _get_default_mean("node.grace")
-        - _get_default_mean("node.lease-phase")
-        + _get_default_mean("node.monitor")
+        parameters.value("node.grace")
+        - parameters.value("node.lease-phase")
+        + parameters.value("node.monitor")
     )
 
 
 def replacement_seconds(workload: Workload) -> int:
     """Return the mean time from the failure of a node until a replacement pod is ready."""
-    startup_s = workload.startup or _get_default_mean("pod.start")
-    return round(_get_detection_seconds() + workload.eviction_delay + startup_s)
+    startup_s = workload.startup or Parameters.defaults().value("pod.start")
+    return round(estimate_detection_seconds(Parameters.defaults()) + workload.eviction_delay + startup_s)
 
 
 def delay_event(component: str, seconds: int) -> str:
@@ -56,7 +50,9 @@ def delay_event(component: str, seconds: int) -> str:
 
 def promotion_seconds(group: ServingGroup) -> int:
     """Return the mean time from the failure of a primary's node until a running operator has promoted a replica."""
-    return round(_get_detection_seconds() + (group.profile.failover if group.profile else 0.0))
+    return round(
+        estimate_detection_seconds(Parameters.defaults()) + (group.profile.failover if group.profile else 0.0)
+    )
 
 
 def promotion_event(component: str, seconds: int) -> str:
@@ -106,7 +102,7 @@ def collect_delays(topology: Topology) -> dict[str, Delay]:
             mean_queue_wait_s = (
                 (machine_count / zone_count - 1 if zone_count else 0)
                 / 2
-                / _get_default_mean("node.eviction-rate")
+                / Parameters.defaults().value("node.eviction-rate")
             )
             for seconds in delays:
                 events[delay_event(component.name, seconds)] = Delay(

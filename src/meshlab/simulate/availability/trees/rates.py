@@ -44,6 +44,9 @@ class ComponentRates:
         return self.unavailability * -math.expm1(-(self.failure_rate + self.repair_rate) * seconds)
 
 
+NEVER_FAILS = ComponentRates(0.0, 1.0)
+
+
 def collect_rates(topology: Topology, service: str | None = None) -> dict[str, ComponentRates]:
     """Return the rates of every component, client and common cause, every eviction delay and every planned restart.
 
@@ -71,7 +74,7 @@ def collect_rates(topology: Topology, service: str | None = None) -> dict[str, C
 
 def to_rates(reliability: Reliability) -> ComponentRates:
     mean = reliability.repair.mean
-    return ComponentRates(reliability.rate, 1 / mean) if mean > 0 else ComponentRates(0.0, 1.0)
+    return ComponentRates(reliability.rate, 1 / mean) if mean > 0 else NEVER_FAILS
 
 
 def sample_unavailabilities(

@@ -7,7 +7,7 @@ A rolling operation takes control-plane nodes one at a time. It does not wait fo
 only disruption budgets protect them.
 
 Operations are generators on an `EventLoop`: each ``yield Wait(t)`` suspends one until the simulated time t. A `Block`
-records a period in which an obstacle holds an operation up.
+records a period in which a blocker holds an operation up.
 """
 
 from __future__ import annotations
@@ -218,7 +218,7 @@ class MaintenanceSimulation:
                 self.blocks.append(open_blocks[name])
                 self._record_event(machine, f"the budget {refusal.budget} blocks the drain of {machine}")
             elif refusal.valid_until == FOREVER:
-                # A permanent obstacle explains the block better than a pod that was still starting.
+                # A permanent blocker explains the block better than a pod that was still starting.
                 open_blocks[name].detail = refusal.detail
 
     def _wait_for_exits(

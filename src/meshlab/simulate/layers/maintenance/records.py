@@ -51,7 +51,7 @@ class Block:
     start: float
     end: float = math.inf
     is_cleared: bool = False
-    """Whether the obstacle went away, as opposed to the drain giving up."""
+    """Whether the blocker went away, as opposed to the drain giving up."""
 
 
 @dataclass(frozen=True)

@@ -59,13 +59,8 @@ def calibrate(
         *fit_step_durations(steps, table),
     ]
     fits = select_best_fits(fit for fit in results if isinstance(fit, ParameterFit))
-    unfitted = tuple(
-        sorted(
-            (result for result in results if isinstance(result, UnfittedParameter)),
-            key=lambda result: result.name,
-        )
-    )
-    return Calibration(topology.name, fits, unfitted)
+    unfitted = (result for result in results if isinstance(result, UnfittedParameter))
+    return Calibration(topology.name, fits, tuple(sorted(unfitted, key=lambda result: result.name)))
 
 
 def apply_calibration(topology: Topology, calibration: Calibration) -> Topology:

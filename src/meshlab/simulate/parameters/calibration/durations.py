@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
     from meshlab.simulate.parameters.parameter import Parameter
 
+CONFIDENCE = 0.9
+"""The probability of every fitted interval."""
 Z90 = 1.6448536269514722
 """The half-width of the standard normal distribution's central 90 % interval."""
 LOG_SIGMA_PRIOR_STD = 0.5
@@ -85,16 +87,14 @@ class DurationPosterior:
     sigma: Estimate
 
 
-def fit_durations(
-    measurements: Sequence[MeasuredDuration], prior: DurationPrior, confidence: float = 0.9
-) -> DurationPosterior:
+def fit_durations(measurements: Sequence[MeasuredDuration], prior: DurationPrior) -> DurationPosterior:
     """Return the posterior of a lognormal duration.
 
     Notes
     -----
     log duration ~ Normal(mu, sigma); mu ~ Normal(log prior median, log_median_std);
     log sigma ~ Normal(log prior sigma, 0.5). The fitted value is the lognormal at the posterior means of mu and
-    log sigma. `confidence` is the posterior probability of each interval. It is also the interval's coverage when
+    log sigma. `CONFIDENCE` is the posterior probability of each interval. It is also the interval's coverage when
     the true values are drawn from the prior.
 
     Raises
@@ -127,33 +127,21 @@ def fit_durations(
         mu = _refine_grid(mu, weight.sum(axis=1))
         log_sigma = _refine_grid(log_sigma, weight.sum(axis=0))
         weight = _compute_posterior(measurements, prior, mu, log_sigma)
-    tail = (1 - confidence) / 2
-    mu_marginal = weight.sum(axis=1)
-    sigma_marginal = weight.sum(axis=0)
-    method = "posterior by grid integration"
-    mean_mu = float(mu_marginal @ mu)
-    mean_log_sigma = float(sigma_marginal @ log_sigma)
-    median = _round_significant(math.exp(mean_mu))
-    median_bounds = [math.exp(_interpolate_quantile(mu, mu_marginal, q)) for q in (tail, 1 - tail)]
-    sigma_bounds = [math.exp(_interpolate_quantile(log_sigma, sigma_marginal, q)) for q in (tail, 1 - tail)]
-    sigma = _round_significant(math.exp(mean_log_sigma))
-    return DurationPosterior(
-        Distribution.lognormal(median, sigma),
-        Estimate(
-            _round_significant(median_bounds[0]),
-            median,
-            _round_significant(median_bounds[1]),
-            confidence,
-            method,
-        ),
-        Estimate(
-            _round_significant(sigma_bounds[0]),
-            sigma,
-            _round_significant(sigma_bounds[1]),
-            confidence,
-            method,
-        ),
+    median, sigma = (
+        _summarize_marginal(mu, weight.sum(axis=1)),
+        _summarize_marginal(log_sigma, weight.sum(axis=0)),
     )
+    return DurationPosterior(Distribution.lognormal(median.mid, sigma.mid), median, sigma)
+
+
+def _summarize_marginal(log_grid: NDArray[np.float64], weight: NDArray[np.float64]) -> Estimate:
+    """Return the value at the posterior mean of its logarithm, and its credible interval."""
+    import numpy as np
+
+    tail = (1 - CONFIDENCE) / 2
+    log_low, log_high = np.interp([tail, 1 - tail], np.cumsum(weight) - weight / 2, log_grid)
+    low, mid, high = (round_significant(math.exp(value)) for value in (log_low, weight @ log_grid, log_high))
+    return Estimate(low, mid, high, CONFIDENCE, "posterior by grid integration")
 
 
 def _compute_posterior(
@@ -222,14 +210,6 @@ def _refine_grid(grid: NDArray[np.float64], weight: NDArray[np.float64]) -> NDAr
     return np.linspace(grid[low], grid[high], len(grid))
 
 
-def _interpolate_quantile(
-    grid: NDArray[np.float64], weight: NDArray[np.float64], probability: float
-) -> float:
-    import numpy as np
-
-    cumulative_weight = np.cumsum(weight) - weight / 2
-    return float(np.interp(probability, cumulative_weight, grid))
-
-
-def _round_significant(value: float) -> float:
+def round_significant(value: float) -> float:
+    """Round a fitted value to `SIGNIFICANT_DIGITS`."""
     return float(f"{value:.{SIGNIFICANT_DIGITS}g}")

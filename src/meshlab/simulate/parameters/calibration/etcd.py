@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from meshlab.base.distribution import Distribution, Estimate
+from meshlab.simulate.parameters.calibration.durations import round_significant
 from meshlab.simulate.parameters.calibration.histogram import (
     Histogram,
     HistogramFit,
@@ -105,12 +106,9 @@ def _build_fit(
     scale: float = 1.0,
     note: str = "",
 ) -> ParameterFit:
-    median = histogram_fit.median
-    interval = Estimate(
-        median.low * scale, median.mid * scale, median.high * scale, median.confidence, median.method
-    )
+    interval, p99 = _scale(histogram_fit.median, scale), _scale(histogram_fit.p99, scale)
     value = histogram_fit.value.scaled(scale)
-    value = Distribution(value.kind, float(f"{value.a:.6g}"), value.b)
+    value = Distribution(value.kind, round_significant(value.a), value.b)
     warning = (
         ""
         if histogram_fit.goodness.distance < 0.05
@@ -118,9 +116,6 @@ def _build_fit(
             f"; the fit is off by {histogram_fit.goodness.distance:.0%} at a bucket boundary, "
             "so high percentiles are unreliable"
         )
-    )
-    p99 = Estimate(
-        histogram_fit.p99.low * scale, histogram_fit.p99.mid * scale, histogram_fit.p99.high * scale
     )
     method = (
         f"{value.kind} by interval-censored maximum likelihood over the buckets and the sum{note}; "
@@ -130,6 +125,12 @@ def _build_fit(
         name, value, "s", "median", interval, method, evidence,
         table.rows.get(name), histogram_fit.goodness, meaning,
     )  # fmt: skip
+
+
+def _scale(estimate: Estimate, factor: float) -> Estimate:
+    return replace(
+        estimate, low=estimate.low * factor, mid=estimate.mid * factor, high=estimate.high * factor
+    )
 
 
 def _find_latency_parameter(
@@ -224,13 +225,11 @@ def _fit_leader_change_rate(
     rate = RatePrior(0.5, 0.0).estimate_posterior(changes, scrape.exposure)
     yield ParameterFit(
         name,
-        Distribution.constant(float(f"{rate.mid:.6g}")),
+        Distribution.constant(round_significant(rate.mid)),
         "1/s",
         "rate",
         replace(rate, method="Gamma posterior, Jeffreys prior"),
         f"{changes} leader changes in {scrape.exposure:.0f} s",
         (evidence,),
-        None,
-        None,
-        "leader changes per second (informational; not used by the simulator)",
+        meaning="leader changes per second (informational; not used by the simulator)",
     )

@@ -8,11 +8,12 @@ makes it possible to estimate a median inside the first bucket.
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from meshlab.base.distribution import Distribution, Estimate
-from meshlab.simulate.parameters.calibration.durations import Z90
+from meshlab.simulate.parameters.calibration.durations import CONFIDENCE, Z90, round_significant
 from meshlab.simulate.parameters.calibration_file import GoodnessOfFit
 
 if TYPE_CHECKING:
@@ -52,16 +53,6 @@ class Histogram:
     def count(self) -> int:
         return sum(self.counts)
 
-    @classmethod
-    def from_values(cls, values: NDArray[np.float64], upper: tuple[float, ...]) -> Histogram:
-        """Count values into buckets with the given upper bounds, plus a +Inf bucket."""
-        import numpy as np
-
-        edges = (0.0, *upper, math.inf)
-        indices = np.searchsorted(np.array(edges[1:-1]), values, side="left")
-        counts = np.bincount(indices, minlength=len(edges) - 1)
-        return cls(edges, tuple(int(c) for c in counts), float(values.sum()))
-
 
 @dataclass(frozen=True)
 class HistogramFit:
@@ -73,7 +64,7 @@ class HistogramFit:
     goodness: GoodnessOfFit
 
 
-def fit_histogram(histogram: Histogram, confidence: float = 0.9) -> HistogramFit:
+def fit_histogram(histogram: Histogram) -> HistogramFit:
     """Return the lognormal or gamma distribution with the lowest AIC.
 
     Notes
@@ -115,8 +106,7 @@ def fit_histogram(histogram: Histogram, confidence: float = 0.9) -> HistogramFit
 
     def estimate_interval(p: float) -> Estimate:
         estimates = [
-            _estimate_quantile(name, optima[name][0], optima[name][2], p, confidence)
-            for name in plausible_families
+            _estimate_quantile(name, optima[name][0], optima[name][2], p) for name in plausible_families
         ]
         method = "interval-censored maximum likelihood" + (
             f"; the interval covers {' and '.join(plausible_families)}, which fit about equally well"
@@ -125,10 +115,11 @@ def fit_histogram(histogram: Histogram, confidence: float = 0.9) -> HistogramFit
         )
         low = min(e.low for e in estimates)
         high = max(e.high for e in estimates)
-        return Estimate(low, estimates[0].mid, high, confidence, method)
+        return Estimate(low, estimates[0].mid, high, CONFIDENCE, method)
 
+    fitted = _build_distribution(family, log_params)
     return HistogramFit(
-        _build_rounded_distribution(family, log_params),
+        Distribution(fitted.kind, round_significant(fitted.a), round_significant(fitted.b)),
         estimate_interval(0.5),
         estimate_interval(0.99),
         GoodnessOfFit(distance, p_value, aic),
@@ -137,11 +128,6 @@ def fit_histogram(histogram: Histogram, confidence: float = 0.9) -> HistogramFit
 
 LogParameters = tuple[float, float]
 """The logarithms of a lognormal's median and sigma, or of a gamma's mean and shape."""
-
-
-def _build_rounded_distribution(family: str, log_params: LogParameters) -> Distribution:
-    a, b = (float(f"{math.exp(x):.6g}") for x in log_params)
-    return Distribution.lognormal(a, b) if family == "lognormal" else Distribution.gamma(a, b)
 
 
 def _compute_bucket_moments(
@@ -227,11 +213,12 @@ def _maximise_likelihood(
     return log_params, -float(optimum.fun), _estimate_covariance(loss, optimum.x)
 
 
-def _estimate_covariance(loss: object, log_params: NDArray[np.float64]) -> NDArray[np.float64]:
+def _estimate_covariance(
+    loss: Callable[[NDArray[np.float64]], float], log_params: NDArray[np.float64]
+) -> NDArray[np.float64]:
     """Return the inverse of the Hessian, computed by central differences."""
     import numpy as np
 
-    assert callable(loss)
     step = 1e-4
     hessian = np.zeros((2, 2))
     for i in range(2):
@@ -250,9 +237,8 @@ def _estimate_covariance(loss: object, log_params: NDArray[np.float64]) -> NDArr
 
 
 def _estimate_quantile(
-    family: str, log_params: LogParameters, covariance: NDArray[np.float64], p: float, confidence: float
+    family: str, log_params: LogParameters, covariance: NDArray[np.float64], p: float
 ) -> Estimate:
-    from statistics import NormalDist
 
     import numpy as np
 
@@ -260,25 +246,15 @@ def _estimate_quantile(
         return math.log(_build_distribution(family, point).quantile(p))
 
     step = 1e-5
-    slope = np.array(
-        [
-            (
-                log_quantile((log_params[0] + step, log_params[1]))
-                - log_quantile((log_params[0] - step, log_params[1]))
-            )
-            / (2 * step),
-            (
-                log_quantile((log_params[0], log_params[1] + step))
-                - log_quantile((log_params[0], log_params[1] - step))
-            )
-            / (2 * step),
-        ]
-    )
+    shifts = np.eye(2) * step
+    rises = [
+        log_quantile(tuple(log_params + shift)) - log_quantile(tuple(log_params - shift)) for shift in shifts
+    ]
+    slope = np.array(rises) / (2 * step)
     error = math.sqrt(max(float(slope @ covariance @ slope), 0.0))
-    z = Z90 if confidence == 0.9 else NormalDist().inv_cdf((1 + confidence) / 2)
     middle = log_quantile(log_params)
-    low, mid, high = (math.exp(middle + k * z * error) for k in (-1, 0, 1))
-    return Estimate(low, mid, high, confidence)
+    low, mid, high = (math.exp(middle + k * Z90 * error) for k in (-1, 0, 1))
+    return Estimate(low, mid, high, CONFIDENCE)
 
 
 def _build_distribution(family: str, log_params: LogParameters) -> Distribution:

@@ -9,8 +9,9 @@ from __future__ import annotations
 import datetime
 import itertools
 import math
+import statistics
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from meshlab.base.distribution import Distribution
@@ -128,14 +129,6 @@ def fit_histories(
             yield from _fit_reliability(histories, component)
 
 
-def _measure_interval(interval: Interval, end_uncertainty: float) -> MeasuredDuration:
-    """Return bounds on an interval's length, given the uncertainty of its start and end."""
-    uncertainty = interval.uncertainty + end_uncertainty
-    if uncertainty <= 0:
-        return MeasuredDuration.exactly(interval.length)
-    return MeasuredDuration(max(interval.length - uncertainty, 0.0), interval.length + uncertainty)
-
-
 def _find_boots(history: RecordedTimeline, machine: str) -> Iterator[DurationObservation]:
     """Yield a machine's boot durations.
 
@@ -179,11 +172,10 @@ def _find_leaderless_periods(history: RecordedTimeline, group: str) -> Iterator[
         ):
             continue
         next_state = history.timeline.state_at(group, interval.end)
-        uncertainty = _get_end_uncertainty(history.timeline, interval)
-        measurement = _measure_interval(interval, uncertainty)
-        # Censored by a worse state or the end of the recording.
-        if next_state is None or not next_state.serving:
-            measurement = MeasuredDuration(measurement.low, math.inf)
+        uncertainty = interval.uncertainty + _get_end_uncertainty(history.timeline, interval)
+        # A worse state or the end of the recording censors it.
+        high = interval.length + uncertainty if next_state and next_state.serving else math.inf
+        measurement = MeasuredDuration(max(interval.length - uncertainty, 0.0), high)
         yield history, measurement, interval
 
 
@@ -307,12 +299,8 @@ def _fit_catch_up_rate(
         name, rates, table, "catch-up periods", "blockchain sync speed in blocks/second"
     ):
         if isinstance(fit, ParameterFit):
-            previous_row = table.rows.get(name)
-            yield ParameterFit(
-                fit.name, fit.value, "blocks/s", fit.bounded, fit.interval,
-                f"{fit.method}; rate of lag decrease plus chain growth of {growth_rate:.4g} blocks/s",
-                fit.evidence, previous_row, meaning=previous_row.meaning if previous_row else fit.meaning,
-            )  # fmt: skip
+            method = f"{fit.method}; rate of lag decrease plus chain growth of {growth_rate:.4g} blocks/s"
+            yield replace(fit, unit="blocks/s", method=method)
 
 
 def _fit_lag_slope(timeline: Timeline, component: str, interval: Interval) -> tuple[float, float] | None:
@@ -326,15 +314,13 @@ def _fit_lag_slope(timeline: Timeline, component: str, interval: Interval) -> tu
     ]
     if len(points) < 4:
         return None
-    n = len(points)
-    mean_t = math.fsum(t for t, _ in points) / n
-    mean_v = math.fsum(v for _, v in points) / n
-    time_squares = math.fsum((t - mean_t) ** 2 for t, _ in points)
-    if time_squares <= 0:
+    times, lags = zip(*points, strict=True)
+    if min(times) == max(times):
         return None
-    slope = math.fsum((t - mean_t) * (v - mean_v) for t, v in points) / time_squares
-    residual_squares = math.fsum((v - mean_v - slope * (t - mean_t)) ** 2 for t, v in points)
-    return slope, math.sqrt(residual_squares / (n - 2) / time_squares)
+    slope, intercept = statistics.linear_regression(times, lags)
+    residual_squares = math.fsum((lag - intercept - slope * time) ** 2 for time, lag in points)
+    time_squares = len(points) * statistics.pvariance(times)
+    return slope, math.sqrt(residual_squares / (len(points) - 2) / time_squares)
 
 
 def _fit_reliability(
@@ -389,19 +375,11 @@ def _fit_reliability(
         uncertainty = outage[0].uncertainty + _get_end_uncertainty(history.timeline, outage[-1])
         has_finished = outage[-1].end < history.timeline.horizon - 1e-9
         high = length + uncertainty if has_finished else math.inf
-        if uncertainty or not has_finished:
-            measurement = MeasuredDuration(max(length - uncertainty, 0.0), high)
-        else:
-            measurement = MeasuredDuration.exactly(length)
+        measurement = MeasuredDuration(max(length - uncertainty, 0.0), high)
         observations.append((history, measurement, outage[0]))
     if observations and prior.is_informative(exposure):
         value = reliability.repair
-        row = Parameter(
-            f"{name}.repair", value, "s", value.quantile(0.05), value.quantile(0.95),
-            value.source or reliability.source,
-        )  # fmt: skip
-        from meshlab.simulate.parameters.table import Parameters
-
+        row = Parameter.from_distribution(f"{name}.repair", value, "s", value.source or reliability.source)
         yield from _fit_duration(
             row.name, observations, Parameters({row.name: row}), "repairs", "time from failure to recovery"
         )

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from meshlab.base.distribution import Estimate
+from meshlab.simulate.parameters.calibration.durations import CONFIDENCE
 
 MIN_EXPOSURE_RATIO = 0.1
 """An observation shorter than this fraction of the prior's exposure time barely changes the estimate."""
@@ -43,7 +44,7 @@ class RatePrior:
             shape = float(brentq(ratio_error, min_shape, max_shape))
         return cls(shape, shape / rate)
 
-    def estimate_posterior(self, failures: int, exposure: float, confidence: float = 0.9) -> Estimate:
+    def estimate_posterior(self, failures: int, exposure: float) -> Estimate:
         """Return the posterior mean and interval of the rate after `failures` in `exposure` seconds.
 
         Notes
@@ -59,9 +60,9 @@ class RatePrior:
 
         shape = self.failures + failures
         scale = 1 / (self.exposure + exposure)
-        tail = (1 - confidence) / 2
+        tail = (1 - CONFIDENCE) / 2
         low, high = (float(gammaincinv(shape, q)) * scale for q in (tail, 1 - tail))
-        return Estimate(low, shape * scale, high, confidence, "Gamma posterior")
+        return Estimate(low, shape * scale, high, CONFIDENCE, "Gamma posterior")
 
     def is_informative(self, exposure: float) -> bool:
         """Return whether an exposure is long enough to update this prior."""

@@ -55,14 +55,8 @@ def fit_step_durations(runs: Sequence[StepRun], table: Parameters) -> Iterator[P
         previous = table.rows.get(name)
         planned = next((run.planned for run in kind_runs if run.planned is not None), None)
         if previous is None and planned is not None:
-            previous = Parameter(
-                name,
-                planned,
-                "s",
-                planned.quantile(0.05),
-                planned.quantile(0.95),
-                # The tag [E] marks a source as an estimate.
-                planned.source or "[E] planned step duration",
+            previous = Parameter.from_distribution(
+                name, planned, "s", planned.source or "[E] planned step duration"
             )
         measurements = [MeasuredDuration.exactly(max(run.end - run.start, 1e-3)) for run in kind_runs]
         prior = (

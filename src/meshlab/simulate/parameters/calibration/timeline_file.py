@@ -14,7 +14,7 @@ from meshlab.simulate.parameters.calibration.histories import RecordedTimeline
 JsonPath = tuple[str | int, ...]
 
 
-def read_history(path: Path, name: str = "") -> RecordedTimeline:
+def read_history(path: Path) -> RecordedTimeline:
     """Read an incident's ``timeline.json`` or the output of ``observe --json``.
 
     Raises
@@ -22,7 +22,7 @@ def read_history(path: Path, name: str = "") -> RecordedTimeline:
     InputError
         The file is not a timeline, or has negative durations, overlapping states or decreasing timestamps.
     """
-    return parse_history(read_text(path, JSON_LIMITS), name or str(path))
+    return parse_history(read_text(path, JSON_LIMITS), str(path))
 
 
 def parse_history(text: str, file: str) -> RecordedTimeline:
