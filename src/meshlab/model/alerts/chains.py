@@ -32,7 +32,7 @@ from meshlab.model.tables.metrics import find_metric
 from meshlab.model.topology import Topology
 
 _REBOOT_S = 300
-_PACE_WINDOW_S = 300
+_SYNC_WINDOW_S = 300
 
 
 class _Parameter(NamedTuple):
@@ -152,9 +152,9 @@ def _iter_faults(topology: Topology, replica: ChainReplica) -> Iterator[str]:
     for consensus in programs[1:]:
         # Each change of the consensus client's head is at least one block, however many slots were missed.
         offered = (
-            f"max by (replica) (changes({get_metric_name(consensus, 'height')}{scraped}[{_PACE_WINDOW_S}s]))"
+            f"max by (replica) (changes({get_metric_name(consensus, 'height')}{scraped}[{_SYNC_WINDOW_S}s]))"
         )
-        imported = f"max by (replica) ({height} - {height} offset {_PACE_WINDOW_S}s)"
+        imported = f"max by (replica) ({height} - {height} offset {_SYNC_WINDOW_S}s)"
         yield f"({offered} - {imported}) * {CHAINS[role].block_interval:g} > {limit_s}"
 
 

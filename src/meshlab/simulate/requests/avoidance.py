@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from meshlab.simulate.requests.routes import Route, Routing
 
 _CHECKS, _CHECKS_IF_UNRESPONSIVE = 1.5, 3.5
-"""The mean intervals until two checks have ended. One of an unresponsive replica takes a further interval to time out."""
+"""The mean intervals until two checks end. A check that gets no answer takes a further interval to time out."""
 
 
 class Change(NamedTuple):
