@@ -15,6 +15,7 @@ from meshlab.simulate.parameters.calibration.etcd import fit_etcd_metrics
 from meshlab.simulate.parameters.calibration.histogram import Histogram
 from meshlab.simulate.parameters.calibration.scrape import Scrape, parse_scrape, read_scrape
 from meshlab.simulate.parameters.calibration_file import ParameterFit, UnfittedParameter
+from support.histograms import count_into_buckets
 
 FSYNC = "etcd_disk_wal_fsync_duration_seconds"
 RTT = "etcd_network_peer_round_trip_time_seconds"
@@ -49,13 +50,11 @@ def make_scrape_text(
 def make_member_scrape(machine: str, truth: Distribution, latency: Distribution, seed: int = 0) -> Scrape:
     """Build a scrape with fsync times drawn from `truth`. Each peer round trip sums two draws of `latency`."""
     rng = np.random.default_rng((seed, sorted(IDS).index(machine)))
-    parts = [
-        format_histogram(FSYNC, Histogram.from_values(np.asarray(truth.sample(rng, 5000)), FSYNC_BOUNDS))
-    ]
+    parts = [format_histogram(FSYNC, count_into_buckets(np.asarray(truth.sample(rng, 5000)), FSYNC_BOUNDS))]
     for other, server in IDS.items():
         if other != machine:
             trips = np.asarray(latency.sample(rng, 3000)) + np.asarray(latency.sample(rng, 3000)) + 0.0001
-            parts.append(format_histogram(RTT, Histogram.from_values(trips, RTT_BOUNDS), f'To="{server}",'))
+            parts.append(format_histogram(RTT, count_into_buckets(trips, RTT_BOUNDS), f'To="{server}",'))
     return parse_scrape(make_scrape_text(IDS[machine], *parts), f"{machine}.prom", 0.0, machine)
 
 

@@ -23,10 +23,10 @@ from meshlab.simulate.parameters.calibration.durations import DurationPrior, Mea
 from meshlab.simulate.parameters.calibration.rates import RatePrior
 from meshlab.simulate.parameters.calibration_file import FitEvidence, ParameterFit, UnfittedParameter
 from meshlab.simulate.parameters.parameter import Parameter
+from meshlab.simulate.parameters.table import Parameters
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
-    from meshlab.simulate.parameters.table import Parameters
 
 
 @dataclass(frozen=True)
