@@ -33,10 +33,14 @@ def read_status(stages, conditions=None, run=None):
     return ClusterStatus(TOPOLOGY, Snapshot(records, reads), ManagedState(run=run))
 
 
-def bring_up(outcome, *, is_update=False):
+def bring_up(outcome, *, is_update=False, completed=()):
     plan = SimpleNamespace(purpose="bring-up")
     return SimpleNamespace(
-        plan=plan, outcome=outcome, open=outcome is not RunOutcome.DONE, is_update=is_update
+        plan=plan,
+        outcome=outcome,
+        open=outcome is not RunOutcome.DONE,
+        is_update=is_update,
+        completed_steps=completed,
     )
 
 
@@ -69,6 +73,12 @@ def test_a_node_that_is_not_ready_boots_only_while_the_first_bring_up_runs(run, 
     status = read_status(dict.fromkeys(NAMES, "running"), dict.fromkeys(NAMES, "False"), run)
     assert status["master-1"].state == state
     assert (status["tron"].state == "not-built") == (state == "booting")
+
+
+def test_what_a_bring_up_has_built_is_unknown_when_the_reads_fail():
+    status = read_status({}, run=bring_up(RunOutcome.HELD, completed={"kubernetes/nodes"}))
+    assert {status[name].state for name in (*NAMES, "etcd", "kubernetes-api", "mesh")} == {"unknown"}
+    assert status["tron"].state == "not-built"
 
 
 def test_a_machine_that_is_lost_during_a_bring_up_is_down():

@@ -196,6 +196,7 @@ def bring_up_in_browser(server: JupyterLabServer, observations: BringUpObservati
         ]
         observations.pause_button_offsets.append(measure_button_offset(panel, "Pause"))
         observations.step_list_scroll_px = steps.evaluate("list => list.scrollTop")
+        wait_until(lambda: "before the latest" not in panel.inner_text(), WAIT_TIMEOUT_S, "a new reading")
         observations.layout = controls.layout_problems()
         take_screenshot(tab, ".meshlab-bringup-panel", observations.screenshot_dir / "held.png")
         observations.paused_status = panel.locator(".meshlab-status").text_content()

@@ -10,13 +10,25 @@ from meshlab.model import Machine
 from meshlab.provision.run.status import RunStatus
 
 _AWAITED = "waits for the bring-up"
+_BUILT_WITH_NODES = ("etcd", "kubernetes-api", "mesh", "management")
 
 
 def mark_unbuilt(assessment: Assessment, managed: ManagedState | None) -> dict[str, HealthReading]:
     """Return the rows of a status report, with the state ``not-built`` for what does not exist yet.
 
-    During the first bring-up, a machine that is on its way to Ready is ``booting``.
+    During the first bring-up, a machine that is on its way to Ready is ``booting``. What that run has built already,
+    but could not be read, stays unknown.
     """
+    run = managed.run if managed else None
+    unread = {}
+    if run is not None and _is_first_bring_up(run) and "kubernetes/nodes" in run.completed_steps:
+        built = {*assessment.machines, *_BUILT_WITH_NODES}
+        readings = assessment.all_readings
+        unread = {name: row for name, row in readings.items() if name in built and row.state == UNKNOWN}
+    return _mark_awaited(assessment, managed) | unread
+
+
+def _mark_awaited(assessment: Assessment, managed: ManagedState | None) -> dict[str, HealthReading]:
     inventory = assessment.inventory
     run = managed.run if managed else None
     is_first_bring_up = run is not None and _is_first_bring_up(run)
