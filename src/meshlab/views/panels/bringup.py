@@ -519,7 +519,8 @@ class BringUpPanel(Panel):
         is_error = self._message.startswith("✖") or self._state in FAILURE_HEADLINES
         lines = [*self._build_status_lines(), *self._message.splitlines()]
         self._status.value = render_run_status(self._run_status, lines, self._warnings, is_error=is_error)
-        self._bar.bar_style = "danger" if is_error else "success" if self._state == "done" else "info"
+        usual_style = "success" if self._state == "done" else "info"
+        self._bar.bar_style = "danger" if is_error else usual_style
 
     def _enable_buttons(self) -> None:
         is_new_pause = self._state == "paused" and time.monotonic() < self._position_since_s + DOUBLE_CLICK_S
