@@ -14,7 +14,6 @@ from meshlab.incident.parse.timestamps import (
     make_dateless_timestamp,
     make_yearless_timestamp,
     parse_iso_timestamp,
-    parse_time_of_day,
 )
 
 
@@ -24,13 +23,8 @@ def parse_test_timestamp(text: str) -> ParsedTimestamp:
         parsed = parse_iso_timestamp(text)
     else:
         day, clock = text.rsplit(" ", 1) if " " in text else ("", text)
-        time, _, fraction = clock.partition(".")
-        seconds = parse_time_of_day(*time.split(":"), fraction or None)
-        parsed = (
-            make_yearless_timestamp(*day.split(), seconds, fraction or None)
-            if day
-            else make_dateless_timestamp(seconds, fraction or None)
-        )
+        time = clock.replace(".", ":").split(":")
+        parsed = make_yearless_timestamp(*day.split(), *time) if day else make_dateless_timestamp(*time)
     assert parsed is not None
     return parsed
 

@@ -17,7 +17,6 @@ from meshlab.incident.parse.timestamps import (
     move_to_year,
     parse_iso_timestamp,
     parse_log_duration,
-    parse_time_of_day,
 )
 
 
@@ -58,7 +57,7 @@ def test_columnar_conversion_matches_parser(moment, places):
 
 
 def test_yearless_leap_day_moves_to_year():
-    stamp = make_yearless_timestamp("Feb", "29", parse_time_of_day("12", "00", "00"))
+    stamp = make_yearless_timestamp("Feb", "29", "12", "00", "00")
     assert stamp is not None
     assert stamp.lacks == "year"
     assert (
@@ -72,7 +71,7 @@ def test_yearless_leap_day_moves_to_year():
 
 
 def test_a_time_of_day_has_no_date():
-    stamp = make_dateless_timestamp(parse_time_of_day("13", "07", "41", "330"), "330")
+    stamp = make_dateless_timestamp("13", "07", "41", "330")
     assert stamp is not None
     assert (stamp.seconds % 86400, stamp.lacks, stamp.resolution) == (pytest.approx(47261.33), "date", 1e-3)
 

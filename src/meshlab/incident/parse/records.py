@@ -146,15 +146,8 @@ class FileParser:
             record, wrappers, reader = self._parse_wrapped(
                 partial_line.text, partial_line.wrappers, partial_line.reader
             )
-            yield LocatedRecord(
-                record,
-                wrappers,
-                reader,
-                partial_line.first_line.number,
-                1,
-                partial_line.first_line.offset,
-                partial_line.first_line.length,
-            )
+            first = partial_line.first_line
+            yield LocatedRecord(record, wrappers, reader, first.number, 1, first.offset, first.length)
 
     def _can_start_run(self) -> bool:
         """Return whether a fast-path line here is certain not to continue the pending record."""
@@ -179,11 +172,9 @@ class FileParser:
         else:
             yield from map(run.build_record, range(run.begin, run.end - 1))
         last_record = run.build_record(run.end - 1)
-        self._pending_record, self._pending_text, self._pending_wrappers = (
-            last_record,
-            last_record.record.text,
-            last_record.wrappers,
-        )
+        self._pending_record = last_record
+        self._pending_text = last_record.record.text
+        self._pending_wrappers = last_record.wrappers
         self._previous_readers[len(last_record.wrappers)] = self._fast_path_readers[last_record.reader]
 
     def _feed_line(self, line: SourceLine, text: str) -> Iterator[LocatedRecord]:
@@ -296,11 +287,7 @@ class FileParser:
             return
         layers = (*wrappers, record) if record.wrapped_line else wrappers
         if layers:
-            if (
-                self._partial_lines
-                or layers[0].is_fragment
-                or (len(layers) > 1 and any(layer.is_fragment for layer in layers))
-            ):
+            if self._partial_lines or any(layer.is_fragment for layer in layers):
                 joined_line = self._join_fragments(layers, reader, line)
                 if joined_line is None:
                     self.counts.rows += 1
@@ -443,10 +430,7 @@ class FileParser:
                     break
         elif record.item is not None:
             results = self._parse_item(record.item)
-            yield from (
-                LocatedRecord(log_record, wrappers, reader, *position)
-                for log_record, wrappers, reader in results
-            )
+            yield from (LocatedRecord(*result, *position) for result in results)
             if not results and (record.span is None or is_webhook_payload(record.item)):
                 document_lines = block_lines[record.first : record.first + record.lines]
                 text = "\n".join(line.text for line in document_lines)

@@ -111,15 +111,14 @@ def parse_time_of_day(hours: str, minutes: str, seconds: str, fraction: str | No
 
 
 def make_yearless_timestamp(
-    month: str, day: str, time_of_day_s: float | None, fraction: str | None = None
+    month: str, day: str, hours: str, minutes: str, seconds: str, fraction: str | None = None
 ) -> ParsedTimestamp | None:
     """Build a timestamp from a month (``Jan`` or ``01``), a day and a time of day."""
     start_s = _parse_month_and_day(month.strip(" 月"), day)
-    return (
-        None
-        if start_s is None or time_of_day_s is None
-        else ParsedTimestamp(start_s + time_of_day_s, _get_resolution(fraction), "year")
-    )
+    time_of_day_s = parse_time_of_day(hours, minutes, seconds, fraction)
+    if start_s is None or time_of_day_s is None:
+        return None
+    return ParsedTimestamp(start_s + time_of_day_s, _get_resolution(fraction), "year")
 
 
 @lru_cache(1_000)
@@ -128,16 +127,23 @@ def _parse_month_and_day(month: str, day: str) -> float | None:
     return None if number is None else parse_day_start(f"{LEAP_YEAR}-{number:02}-{int(day):02}")
 
 
-def make_dateless_timestamp(
-    time_of_day_s: float | None, fraction: str | None = None
-) -> ParsedTimestamp | None:
-    """Build a timestamp from a time of day alone."""
-    start_s = parse_day_start(f"{LEAP_YEAR}-01-01")
-    return (
-        None
-        if time_of_day_s is None or start_s is None
-        else ParsedTimestamp(start_s + time_of_day_s, _get_resolution(fraction), "date")
-    )
+def make_dateless_timestamp(*time_of_day: str) -> ParsedTimestamp | None:
+    """Build a timestamp from hours, minutes, seconds and an optional fraction."""
+    timestamp = make_yearless_timestamp("01", "01", *time_of_day)
+    return timestamp and timestamp._replace(lacks="date")
+
+
+def make_zoneless_timestamp(year: str, month: str, day: str, *time_of_day: str) -> ParsedTimestamp | None:
+    """Build a timestamp from a date, hours, minutes, seconds and an optional fraction."""
+    time = make_yearless_timestamp(month, day, *time_of_day)
+    return time and ParsedTimestamp(move_to_year(time.seconds, int(year)), time.resolution, "zone")
+
+
+def parse_zap_timestamp(value: object) -> ParsedTimestamp | None:
+    """Parse the ``ts`` field of Go's zap logger: Unix seconds or an RFC 3339 time."""
+    if isinstance(value, (int, float)):
+        return ParsedTimestamp(float(value), 1e-6)
+    return parse_iso_timestamp(str(value))
 
 
 def move_to_year(seconds: float, year: int) -> float:
@@ -156,16 +162,13 @@ _CTIME_PATTERN = re.compile(
 )
 
 
-def parse_ctime(text: str, position: int = 0) -> ParsedTimestamp | None:
+def parse_ctime(text: str) -> ParsedTimestamp | None:
     """Parse ``Tue Jul 14 08:09:05 2026``, with an optional time zone before or after the year."""
-    match = _CTIME_PATTERN.match(text, position)
-    if match is None:
-        return None
-    stamp = make_yearless_timestamp(match[1], match[2], parse_time_of_day(match[3], match[4], match[5]))
-    missing = "" if (match[6] or match[8]) in ("UTC", "GMT") else "zone"
-    return (
-        None if stamp is None else ParsedTimestamp(move_to_year(stamp.seconds, int(match[7])), 1.0, missing)
-    )
+    match = _CTIME_PATTERN.match(text)
+    timestamp = match and make_zoneless_timestamp(*match.group(7, 1, 2, 3, 4, 5))
+    if match and timestamp and (match[6] or match[8]) in ("UTC", "GMT"):
+        return timestamp._replace(lacks="")
+    return timestamp
 
 
 def parse_utc_offset(zone: str) -> float:

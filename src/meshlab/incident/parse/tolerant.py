@@ -25,9 +25,6 @@ class TolerantReader(LogParser):
     def _count(self, error: Exception) -> None:
         self.errors[f"{self.name}: {type(error).__name__}"] += 1
 
-    def for_new_file(self) -> LogParser:
-        return TolerantReader(self._reader.for_new_file())
-
     def parse_line(self, text: str) -> LogRecord | None:
         try:
             record = self._reader.parse_line(text)

@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from meshlab.base.messages.sanitize import sanitize_text
-from meshlab.base.parsing.coercion import as_mappings
-from meshlab.incident.parse.parsers.interface import Item, LogRecord, as_mapping
+from meshlab.base.parsing.coercion import as_mapping, as_mappings
+from meshlab.incident.parse.parsers.interface import Item, LogRecord
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_iso_timestamp
 
 SUBJECT_LABELS = ("instance", "node", "pod", "server", "destination_workload")

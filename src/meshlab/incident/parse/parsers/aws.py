@@ -11,9 +11,9 @@ from typing import Any
 
 import orjson
 
-from meshlab.base.parsing.coercion import as_mappings
+from meshlab.base.parsing.coercion import as_mapping, as_mappings
 from meshlab.incident.parse.parsers.classifier import GENERIC_ERROR_CLASSIFIER
-from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord
 from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_iso_timestamp
 
@@ -39,6 +39,8 @@ _ACTIVITY_STATUSES = (
     "PreInService",
     "WaitingForInstanceId",
 )
+_AUTO_SCALING_FIELDS = {"actor": "AutoScaling", "service": True}
+_STATE_FIELDS = {"previousState": "before", "currentState": "state", "instanceState": "state"}
 _LIFECYCLE_EVENT = lazy_regex(
     r"(?:Run|Start|Stop|Reboot|Terminate)Instances?|BidEvicted|SpotInstance|CreateFleet"
 )
@@ -123,18 +125,13 @@ class AwsParser(LogParser):
         return None
 
     def parse_row(self, cells: Mapping[str, str]) -> LogRecord | None:
-        return (
-            _parse_instance_row(cells)
-            if any(_INSTANCE_ID_PATTERN.fullmatch(cell) for cell in cells.values())
-            else None
-        )
+        has_instance = any(map(_INSTANCE_ID_PATTERN.fullmatch, cells.values()))
+        return _parse_instance_row(cells) if has_instance else None
 
     def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         for key, parse_item in _PARSERS_BY_KEY.items():
-            if key in item:
-                records = list(parse_item(item))
-                if records:
-                    return records
+            if key in item and (records := list(parse_item(item))):
+                return records
         return None
 
 
@@ -194,15 +191,8 @@ def _convert_cloudtrail_event(
     if not states:
         parameters = as_mapping(record.get("requestParameters"))
         subject = next((str(parameters[key]) for key in _SUBJECT_PARAMETERS if key in parameters), "")
-        yield LogRecord(
-            f"{actor}: {name} {subject}".rstrip() + error_suffix,
-            timestamp,
-            level,
-            "cloudtrail",
-            subject,
-            kind,
-            fields,
-        )
+        text = f"{actor}: {name} {subject}".rstrip() + error_suffix
+        yield LogRecord(text, timestamp, level, "cloudtrail", subject, kind, fields)
     if name in _TRANSITIONS and not error:
         fields["became"] = _TRANSITIONS[name]
     for instance, state in states.items():
@@ -239,11 +229,7 @@ def _find_affected_instances(record: Mapping[str, Any]) -> dict[str, dict[str, s
             if "instanceId" not in entry:
                 continue
             state = instances.setdefault(str(entry["instanceId"]), {})
-            for key, name in (
-                ("previousState", "before"),
-                ("currentState", "state"),
-                ("instanceState", "state"),
-            ):
+            for key, name in _STATE_FIELDS.items():
                 if state_name := as_mapping(entry.get(key)).get("name"):
                     state[name] = str(state_name)
             if entry.get("privateIpAddress"):
@@ -257,7 +243,7 @@ def _parse_scaling_activity(item: Item) -> Iterator[LogRecord]:
         return
     group = str(item["AutoScalingGroupName"])
     cause = str(item.get("Cause", ""))
-    common_fields = {"actor": "AutoScaling", "service": True, "group": group}
+    common_fields = {**_AUTO_SCALING_FIELDS, "group": group}
     for timestamp, decision in _TIMED_DECISION.findall(cause):
         instance_match = _INSTANCE_ID_PATTERN.search(decision)
         subject = instance_match[0] if instance_match else group
@@ -276,54 +262,30 @@ def _parse_scaling_activity(item: Item) -> Iterator[LogRecord]:
     if transition := _TRANSITIONS.get(description.split(" ", 1)[0]):
         common_fields["became"] = transition
     failed = status in ("Failed", "Cancelled")
-    kind = "instance"
-    if failed:
-        kind = (
-            "overload" if _CAPACITY_ERROR_PATTERN.search(str(item.get("StatusMessage", ""))) else "unhealthy"
-        )
+    kind, level = ("unhealthy", "error") if failed else ("instance", "notice")
+    if failed and _CAPACITY_ERROR_PATTERN.search(str(item.get("StatusMessage", ""))):
+        kind = "overload"
     text = f"AutoScaling, {group}: {description} ({status}). {item.get('StatusMessage') or cause}".strip()
-    duration_s = end.seconds - start.seconds if start and end else 0.0
+    fields = {**common_fields, "status": status, "reason": cause, **_classify_scaling_cause(cause)}
+    fields |= GENERIC_ERROR_CLASSIFIER.classify(text).fields
+    subject = instance_match[0] if instance_match else group
+    duration_s = max(end.seconds - start.seconds, 0.0) if start and end else 0.0
     yield LogRecord(
-        " ".join(text.split()),
-        end or start,
-        "error" if failed else "notice",
-        "autoscaling",
-        instance_match[0] if instance_match else group,
-        kind,
-        {
-            **common_fields,
-            "status": status,
-            "reason": cause,
-            **_classify_scaling_cause(cause),
-            **GENERIC_ERROR_CLASSIFIER.classify(text).fields,
-        },
-        max(duration_s, 0.0),
+        " ".join(text.split()), end or start, level, "autoscaling", subject, kind, fields, duration_s
     )
 
 
 def _parse_pasted_activity(text: str, instance: str) -> LogRecord:
     """Parse a scaling activity copied from the AWS console. Its cause is on the following lines."""
     decision = _TIMED_DECISION.search(text)
-    fields = {
-        "actor": "AutoScaling",
-        "service": True,
-        # The group's name is unknown. This placeholder completes the phrase "the group ..." in findings.
-        "group": "it is in",
-        "instance": instance,
-        "became": "ended",
-    }
+    # The group's name is unknown. This placeholder completes the phrase "the group ..." in findings.
+    fields = {**_AUTO_SCALING_FIELDS, "group": "it is in", "instance": instance, "became": "ended"}
     fields |= _classify_scaling_cause(text)
     timestamp = parse_iso_timestamp(decision[1]) if decision else None
-    return LogRecord(
-        " ".join(text.split()),
-        timestamp,
-        "notice",
-        "autoscaling",
-        instance,
-        "instance",
-        fields,
-        continuation=_CAUSE_LINE_PATTERN,
+    record = LogRecord(
+        " ".join(text.split()), timestamp, "notice", "autoscaling", instance, "instance", fields
     )
+    return record.continued_by(_CAUSE_LINE_PATTERN)
 
 
 def _classify_scaling_cause(cause: str) -> dict[str, str]:
@@ -384,8 +346,7 @@ def _parse_instance(item: Item) -> Iterator[LogRecord]:
         )
     reason = _TRANSITION_REASON_PATTERN.match(str(item.get("StateTransitionReason") or ""))
     if reason:
-        state_reason = item.get("StateReason")
-        message = str(state_reason.get("Message") or "") if isinstance(state_reason, dict) else ""
+        message = str(as_mapping(item.get("StateReason")).get("Message") or "")
         fields = {"instance": instance, "state": status, "reason": message or reason[1]}
         if status in _TRANSITIONS:
             fields["became"] = _TRANSITIONS[status]

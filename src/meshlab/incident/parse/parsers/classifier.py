@@ -6,6 +6,8 @@ from functools import cache, cached_property, lru_cache
 from typing import Any, NamedTuple
 
 from meshlab.base.parsing import parse_yaml
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.timestamps import ParsedTimestamp
 from meshlab.model.data_files import data_file
 
 _REGEX_SYNTAX_PATTERN = re.compile(
@@ -20,6 +22,21 @@ class MessageClassification(NamedTuple):
     kind: str = ""
     severity: str = ""
     fields: Mapping[str, Any] = {}
+
+    def to_record(
+        self, text: str, timestamp: ParsedTimestamp | None, level: str, program: str = "", subject: str = ""
+    ) -> LogRecord:
+        """Return the record of the message. `level` applies unless the classification overrides it."""
+        return LogRecord(text, timestamp, self.severity or level, program, subject, self.kind, self.fields)
+
+    def with_fields(self, fields: Mapping[str, Any]) -> MessageClassification:
+        """Add the message's own fields. Those that the pattern extracted take precedence."""
+        return MessageClassification(self.kind, self.severity, {**fields, **self.fields})
+
+    def to_cause_fields(self) -> dict[str, Any]:
+        """Return the fields that describe this error as the cause of another event."""
+        fields = {"dialled" if key == "peer" else key: value for key, value in self.fields.items()}
+        return {"failure": self.kind, **fields}
 
 
 UNCLASSIFIED = MessageClassification()

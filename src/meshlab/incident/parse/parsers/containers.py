@@ -11,6 +11,7 @@ from typing import Any
 
 import orjson
 
+from meshlab.base.parsing.coercion import as_mapping
 from meshlab.incident.parse.parsers.classifier import (
     GENERIC_ERROR_CLASSIFIER,
     MessageClassifier,
@@ -27,12 +28,9 @@ from meshlab.incident.parse.parsers.interface import (
 from meshlab.incident.parse.parsers.shapes import LineShape
 from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import (
-    ParsedTimestamp,
     make_dateless_timestamp,
-    make_yearless_timestamp,
-    move_to_year,
+    make_zoneless_timestamp,
     parse_iso_timestamp,
-    parse_time_of_day,
 )
 
 _CLASSIFIER = MessageClassifier("kubernetes.runtime")
@@ -47,7 +45,7 @@ _LOG_LINE_START = (
 )
 """A prefix that could be ordinary text counts as a wrapper only if a log line follows it."""
 _TIMESTAMP_PREFIX = lazy_regex(
-    r"(?P<stamp>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.(?P<fraction>\d{1,9}))?(?:Z|[+-]\d\d:\d\d))"
+    r"(?P<timestamp>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.(?P<fraction>\d{1,9}))?(?:Z|[+-]\d\d:\d\d))"
     r"(?: (?P<stream>stdout|stderr) (?P<part>[PF])\S*)?(?:[ \t](?P<text>.*)|$)",
     re.S,
 )
@@ -107,11 +105,9 @@ class ContainerParser(LogParser):
             return _parse_pod_prefix(text)
         if first_character.isdigit():
             return _parse_viewer_prefix(text)
-        return (
-            (_parse_compose_exit(text) or _parse_stern(text))
-            if first_character.islower() or first_character in "+-"
-            else None
-        )
+        if first_character.islower() or first_character in "+-":
+            return _parse_compose_exit(text) or _parse_stern(text)
+        return None
 
     def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if "log" in item and "stream" in item:
@@ -151,9 +147,8 @@ class ContainerParser(LogParser):
         level = "warning" if exit_match and exit_match[1] != "0" else "info"
         subject = f"pod/{cells['pod']}" if cells.get("pod") else name
         attempt = cells.get("attempt", "")
-        if (
-            status == "Exited" and attempt.isdecimal() and int(attempt) >= CRASH_LOOP_ATTEMPTS
-        ):  # ``crictl ps -a``
+        # ``crictl ps -a``
+        if status == "Exited" and attempt.isdecimal() and int(attempt) >= CRASH_LOOP_ATTEMPTS:
             fields |= {"reason": "CrashLoopBackOff", "name": cells.get("pod") or name, "count": int(attempt)}
             text = f"container {name} exited after {attempt} attempts"
             return LogRecord(text, None, "error", "containers", subject, "crash", fields)
@@ -166,20 +161,11 @@ def _parse_timestamp_prefix(text: str) -> LogRecord | None:
     if match is None:
         return None
     line = match["text"] or ""
-    if match["stream"]:
-        fields = {"stream": match["stream"]}
-        return LogRecord(
-            line,
-            parse_iso_timestamp(match["stamp"]),
-            fields=fields,
-            wrapped_line=line,
-            is_fragment=match["part"] == "P",
-        )
-    return (
-        LogRecord(line, parse_iso_timestamp(match["stamp"]), wrapped_line=line)
-        if len(match["fraction"] or "") in (7, 9) or _TIMED_LINE_START.match(line)
-        else None
-    )
+    if not (match["stream"] or len(match["fraction"] or "") in (7, 9) or _TIMED_LINE_START.match(line)):
+        return None
+    timestamp = parse_iso_timestamp(match["timestamp"])
+    fields = {"stream": match["stream"]} if match["stream"] else NO_FIELDS
+    return LogRecord(line, timestamp, fields=fields, wrapped_line=line, is_fragment=match["part"] == "P")
 
 
 def _parse_viewer_prefix(text: str) -> LogRecord | None:
@@ -188,13 +174,9 @@ def _parse_viewer_prefix(text: str) -> LogRecord | None:
     if match is None or not 1 <= int(match["hour"]) <= 12:
         return None
     hour = int(match["hour"]) % 12 + (12 if match["half"] in "Pp" else 0)
-    time_of_day_s = parse_time_of_day(str(hour), match["minute"], match["second"], match["fraction"])
-    timestamp = make_dateless_timestamp(time_of_day_s, match["fraction"])
-    if match["year"]:
-        day = make_yearless_timestamp(match["month"], match["day"], time_of_day_s, match["fraction"])
-        timestamp = day and ParsedTimestamp(
-            move_to_year(day.seconds, int(match["year"])), day.resolution, "zone"
-        )
+    time = (str(hour), *match.group("minute", "second", "fraction"))
+    date = match.group("year", "month", "day")
+    timestamp = make_zoneless_timestamp(*date, *time) if match["year"] else make_dateless_timestamp(*time)
     return LogRecord(match["text"], timestamp, wrapped_line=match["text"])
 
 
@@ -235,11 +217,8 @@ def _parse_stern(text: str) -> LogRecord | None:
         return None
     if match["sign"]:
         status = "seen" if match["sign"] == "+" else "gone"
-        return LogRecord(
-            f"pod {match['seen']}, container {match['within']}: {status}",
-            program="stern",
-            subject=f"pod/{match['seen']}",
-        )
+        text = f"pod {match['seen']}, container {match['within']}: {status}"
+        return LogRecord(text, program="stern", subject=f"pod/{match['seen']}")
     return LogRecord(
         match["text"], program=match["container"], subject=f"pod/{match['pod']}", wrapped_line=match["text"]
     )
@@ -252,19 +231,12 @@ def _parse_json_file_entry(item: Item) -> LogRecord:
     is_partial = line == text and (
         len(text) >= _FULL_FRAGMENT_LENGTH or (text[:1] == "{" and text[-1:] != "}")
     )
-    pod = item.get("kubernetes")
-    subject = ""
-    program = ""
-    if isinstance(pod, Mapping):
-        subject = f"pod/{pod['pod_name']}" if pod.get("pod_name") else ""
-        program = str(pod.get("container_name", ""))
-    timestamp = parse_iso_timestamp(str(item.get("time") or item.get("@timestamp") or ""))
+    pod = as_mapping(item.get("kubernetes"))
     return LogRecord(
         line,
-        timestamp,
-        "",
-        program,
-        subject,
+        parse_iso_timestamp(str(item.get("time") or item.get("@timestamp") or "")),
+        program=str(pod.get("container_name", "")),
+        subject=f"pod/{pod['pod_name']}" if pod.get("pod_name") else "",
         fields={"stream": str(item["stream"])},
         wrapped_line=line,
         is_fragment=is_partial,
@@ -290,18 +262,7 @@ def _make_record(pairs: dict[str, str]) -> LogRecord:
     classification = _CLASSIFIER.classify(full_text)
     if not classification.kind and (error or level in ("warn", "warning", "error", "fatal")):
         classification = GENERIC_ERROR_CLASSIFIER.classify(full_text)
-    fields: Mapping[str, Any] = (
-        {**pairs, **classification.fields} if pairs or classification.fields else NO_FIELDS
-    )
-    return LogRecord(
-        full_text,
-        timestamp,
-        classification.severity or normalize_level(level),
-        "",
-        "",
-        classification.kind,
-        fields,
-    )
+    return classification.with_fields(pairs).to_record(full_text, timestamp, normalize_level(level))
 
 
 def _unquote(value: str) -> str:

@@ -22,6 +22,7 @@ from meshlab.incident.parse.parsers.interface import (
     Item,
     LogParser,
     LogRecord,
+    omit_keys,
     parse_json_object,
 )
 from meshlab.incident.parse.parsers.shapes import LineShape
@@ -31,6 +32,7 @@ from meshlab.incident.parse.timestamps import (
     parse_iso_timestamp,
     parse_log_duration,
     parse_slashed_timestamp,
+    parse_zap_timestamp,
     split_duration_unit,
 )
 
@@ -38,10 +40,10 @@ _CLASSIFIER = MessageClassifier("etcd.server")
 _CRASH = MessageClassification("crash", "critical")
 """etcd exits after logging at ``panic`` or ``fatal`` level."""
 _TEXT_LOG_PATTERN = re.compile(
-    r"(?P<stamp>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{1,9}) (?P<level>[CEWNID]) \| (?P<text>.*)", re.S
+    r"(?P<timestamp>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{1,9}) (?P<level>[CEWNID]) \| (?P<text>.*)", re.S
 )
 _RAFT_LOG_PATTERN = re.compile(
-    r"raft(?P<stamp>\d{4}/\d\d/\d\d \d\d:\d\d:\d\d) (?P<level>DEBUG|INFO|WARN|ERROR|FATAL|PANIC): (?P<text>.*)",
+    r"raft(?P<timestamp>\d{4}/\d\d/\d\d \d\d:\d\d:\d\d) (?P<level>DEBUG|INFO|WARN|ERROR|FATAL|PANIC): (?P<text>.*)",
     re.S,
 )
 """etcd 3.4 has a separate text logger for Raft."""
@@ -99,46 +101,10 @@ _STRING_OR_NUMBER_PATTERN = re.compile(r'"(?>[^"\\]++|\\.)*+"|(?P<number>-?\d[-+
 _PLAIN_NUMBER = re.compile(r"-?\d{1,15}(?:\.\d{1,15})?")
 _ZAP_KEYS = ("level", "ts", "caller", "logger", "msg", "stacktrace")
 _PACKAGES = frozenset(
-    (
-        *(
-            "etcdserver",
-            "etcdmain",
-            "embed",
-            "rafthttp",
-            "raft",
-            "membership",
-            "mvcc",
-            "backend",
-            "schema",
-            "lease",
-        ),
-        *(
-            "wal",
-            "snap",
-            "v3rpc",
-            "v3",
-            "v3compactor",
-            "etcdhttp",
-            "apply",
-            "txn",
-            "auth",
-            "clientv3",
-            "grpcproxy",
-        ),
-        *("verify", "version", "transport", "fileutil", "flags", "netutil", "osutil", "pbutil", "traceutil"),
-        *(
-            "tlsutil",
-            "zapgrpc",
-            "cindex",
-            "api",
-            "v2store",
-            "discovery",
-            "v2discovery",
-            "v3discovery",
-            "config",
-        ),
-        *("httpproxy", "storage", "snapshot", "command"),
-    )
+    """etcdserver etcdmain embed rafthttp raft membership mvcc backend schema lease wal snap v3rpc v3 v3compactor
+    etcdhttp apply txn auth clientv3 grpcproxy verify version transport fileutil flags netutil osutil pbutil
+    traceutil tlsutil zapgrpc cindex api v2store discovery v2discovery v3discovery config httpproxy storage
+    snapshot command""".split()  # noqa: SIM905  # a list would take a line for each name
 )
 """The Go packages of etcd 3.4 to 3.6, which distinguish its lines from those of other zap users."""
 _AMBIGUOUS_CALLER = re.compile(
@@ -156,12 +122,12 @@ class EtcdParser(LogParser):
     def parse_line(self, text: str) -> LogRecord | None:
         match = _TEXT_LOG_PATTERN.match(text)
         if match:
-            timestamp = parse_iso_timestamp(match["stamp"])
+            timestamp = parse_iso_timestamp(match["timestamp"])
             return _make_record(match["text"], timestamp, normalize_level(match["level"]), "", {})
         raft = _RAFT_LOG_PATTERN.match(text) if text[:5] == "raft2" else None
         if raft:
             level = normalize_level(raft["level"].lower())
-            return _make_record(raft["text"], parse_slashed_timestamp(raft["stamp"]), level, "", {})
+            return _make_record(raft["text"], parse_slashed_timestamp(raft["timestamp"]), level, "", {})
         if _JOURNAL_MESSAGE.match(text):
             return _make_record(text, None, "", "", {})
         member = _MEMBER_LINE.match(text)
@@ -191,12 +157,8 @@ class EtcdParser(LogParser):
                 for entry in as_mappings(item["members"])
             ]
         if "alarms" in item and "header" in item:
-            names = {"1": "NOSPACE", "2": "CORRUPT"}
             return [
-                _make_alarm_record(
-                    str(entry.get("memberID", "")),
-                    names.get(str(entry.get("alarm")), str(entry.get("alarm"))),
-                )
+                _make_alarm_record(str(entry.get("memberID", "")), str(entry.get("alarm")))
                 for entry in as_mappings(item["alarms"])
             ]
         return None
@@ -221,15 +183,9 @@ class EtcdParser(LogParser):
         kind, level, fields = _CLASSIFIER.classify(message)
         if kind not in ("", "slow") or fields or "{Name:" in message:
             return None
-        shape = LineShape(
-            self.name,
-            "etcd",
-            level or normalize_level(item["level"]),
-            kind,
-            timestamp,
-            parse_iso_timestamp,
-            number_starts=number_starts,
-        )
+        level = level or normalize_level(item["level"])
+        shape = LineShape(self.name, "etcd", level, kind, timestamp, parse_iso_timestamp)
+        shape.number_starts = number_starts
         duration_key = next(filter(item.get, _DURATION_KEYS), None) if kind else None
         if duration_key:
             position = _locate_value(text, item, duration_key)
@@ -269,17 +225,11 @@ def _is_from_etcd(item: Item) -> bool:
 
 def _parse_other_zap(item: Item) -> LogRecord:
     """Parse a zap line of another program. The file name or a wrapper identifies the program."""
-    record = _parse_zap(item)
-    classification = (
-        GENERIC_ERROR_CLASSIFIER.classify(record.text)
-        if record.level in ("warning", "error", "critical")
-        else UNCLASSIFIED
-    )
-    return record._replace(
-        kind=classification.kind,
-        level=classification.severity or record.level,
-        fields={**record.fields, **classification.fields},
-    )
+    timestamp, level, fields = _split_zap(item)
+    text = str(item["msg"]) + _format_fields(fields)
+    is_failure = level in ("warning", "error", "critical")
+    classification = GENERIC_ERROR_CLASSIFIER.classify(text) if is_failure else UNCLASSIFIED
+    return classification.with_fields(fields).to_record(text, timestamp, level)
 
 
 def _locate_value(text: str, item: Item, key: str) -> slice | None:
@@ -287,11 +237,8 @@ def _locate_value(text: str, item: Item, key: str) -> slice | None:
     prefix = f'"{key}":"'
     value = str(item.get(key))
     start = text.find(prefix) + len(prefix)
-    return (
-        slice(start, start + len(value))
-        if text.count(prefix) == 1 and text.startswith(value, start)
-        else None
-    )
+    is_unique = text.count(prefix) == 1 and text.startswith(value, start)
+    return slice(start, start + len(value)) if is_unique else None
 
 
 def _find_number_starts(text: str) -> tuple[int, ...] | None:
@@ -316,34 +263,15 @@ def normalize_member_id(member: object) -> str:
     return text.lstrip("0") or "0"
 
 
-def _parse_zap(item: Item) -> LogRecord:
-    """Parse the fields that all zap lines share."""
-    raw_time = item["ts"]
-    level = str(item["level"])
-    timestamp = (
-        ParsedTimestamp(float(raw_time), 1e-6)
-        if isinstance(raw_time, (int, float))
-        else parse_iso_timestamp(str(raw_time))
-    )
-    extra_fields = {key: value for key, value in item.items() if key not in _ZAP_KEYS}
-    return LogRecord(
-        str(item["msg"]) + _format_fields(extra_fields),
-        timestamp,
-        normalize_level(level),
-        fields=extra_fields,
-    )
+def _split_zap(item: Item) -> tuple[ParsedTimestamp | None, str, Item]:
+    """Return the timestamp, the level and the program's own fields of a zap line."""
+    return parse_zap_timestamp(item["ts"]), normalize_level(str(item["level"])), omit_keys(item, *_ZAP_KEYS)
 
 
 def _parse_etcd_zap(item: Item) -> LogRecord:
     """Parse a line of etcd's JSON log. The relevant text is often in `error` rather than `msg`."""
-    base_record = _parse_zap(item)
-    return _make_record(
-        str(item["msg"]),
-        base_record.timestamp,
-        base_record.level,
-        str(item.get("error", "")),
-        base_record.fields,
-    )
+    timestamp, level, fields = _split_zap(item)
+    return _make_record(str(item["msg"]), timestamp, level, str(item.get("error", "")), fields)
 
 
 def _make_record(
@@ -359,25 +287,18 @@ def _make_record(
         classification = _CLASSIFIER.classify(with_alarm if alarm else text)
     if not classification.kind and level == "critical":
         classification = _CRASH
+    full_text = text + _format_fields(extra_fields)
     if not classification.kind:
-        name_match = _LOCAL_NAME.search(str(extra_fields.get("local-member-attributes", text)))
-        identity = {"self": name_match[1] or name_match[2]} if name_match else {}
-        return LogRecord(
-            text + _format_fields(extra_fields),
-            timestamp,
-            level,
-            "etcd",
-            fields={**extra_fields, **identity} if identity else extra_fields,
-        )
+        if name_match := _LOCAL_NAME.search(str(extra_fields.get("local-member-attributes", text))):
+            extra_fields = {**extra_fields, "self": name_match[1] or name_match[2]}
+        return LogRecord(full_text, timestamp, level, "etcd", fields=extra_fields)
     # Group names must be unique in a pattern, so alternatives append underscores to the same field name.
     fields = {**extra_fields, **{name.rstrip("_"): value for name, value in classification.fields.items()}}
     if classification.kind == "membership":
         fields |= _parse_membership_change(text, fields)
     elif member_id := fields.get("whom", fields.get("from") if alarm else None):
         fields["member"] = member_id
-    if "peer" not in fields and (
-        peer := next((fields[key] for key in _PEER_ID_KEYS if fields.get(key)), None)
-    ):
+    if "peer" not in fields and (peer := next(filter(None, map(fields.get, _PEER_ID_KEYS)), None)):
         fields["peer"] = peer
     if classification.kind == "certificate" and (server_name := _TLS_SERVER_NAME.search(text)):
         fields["server-name"] = server_name[1]
@@ -389,24 +310,10 @@ def _make_record(
             fields[name] = [normalize_member_id(int(entry)) for entry in str(fields[name]).split()]
     if delay := fields.get("late", fields.get("exceeded-duration")):
         fields["late"] = parse_log_duration(str(delay))
-    duration_s = _get_duration_s(fields)
-    return LogRecord(
-        text + _format_fields(extra_fields),
-        timestamp,
-        classification.severity or level,
-        "etcd",
-        "",
-        classification.kind,
-        fields,
-        duration_s,
-    )
-
-
-def _get_duration_s(fields: Mapping[str, Any]) -> float:
-    return (
-        next((parse_log_duration(str(fields[name])) for name in _DURATION_KEYS if fields.get(name)), None)
-        or 0.0
-    )
+    duration = next(filter(None, map(fields.get, _DURATION_KEYS)), "")
+    duration_s = parse_log_duration(str(duration)) or 0.0
+    level = classification.severity or level
+    return LogRecord(full_text, timestamp, level, "etcd", "", classification.kind, fields, duration_s)
 
 
 def _parse_membership_change(text: str, fields: Mapping[str, Any]) -> dict[str, Any]:
@@ -443,19 +350,15 @@ def _format_fields(extra_fields: Mapping[str, Any]) -> str:
 
 def _make_member_record(member: str, name: str, peers: str, learner: bool, status: str) -> LogRecord:
     role = "learner" if learner else "voter"
-    fields = {
-        "member": normalize_member_id(member),
-        "name": name,
-        "peers": peers,
-        "learner": learner,
-        "status": status,
-    }
-    text = f"etcd lists {name or 'a member without a name'} ({fields['member']}) as a {role}, {status}, at {peers}"
+    member = normalize_member_id(member)
+    fields = {"member": member, "name": name, "peers": peers, "learner": learner, "status": status}
+    text = f"etcd lists {name or 'a member without a name'} ({member}) as a {role}, {status}, at {peers}"
     subject = peers if name in ("", "default") else name
     return LogRecord(text, None, "info", "etcd", subject, "membership", fields)
 
 
 def _make_alarm_record(member: str, alarm: str) -> LogRecord:
+    alarm = {"1": "NOSPACE", "2": "CORRUPT"}.get(alarm, alarm)  # JSON has the number
     kind = "nospace" if alarm == "NOSPACE" else "corrupt"
     fields = {"member": normalize_member_id(int(member) if member.isdigit() else member), "alarm": alarm}
     return LogRecord(

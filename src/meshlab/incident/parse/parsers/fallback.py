@@ -107,5 +107,4 @@ def make_unparsed_record(text: str) -> LogRecord:
     timestamp = parse_iso_timestamp(text, prefix_match.end()) if prefix_match else None
     if level not in ("warning", "error", "critical"):
         return LogRecord(text, timestamp, level)
-    failure = GENERIC_ERROR_CLASSIFIER.classify(text)
-    return LogRecord(text, timestamp, failure.severity or level, kind=failure.kind, fields=failure.fields)
+    return GENERIC_ERROR_CLASSIFIER.classify(text).to_record(text, timestamp, level)

@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 import orjson
 
+from meshlab.base.parsing.coercion import as_mapping
 from meshlab.importers.snapshot import Record
 from meshlab.incident.parse.parsers.shapes import LineShape
 from meshlab.incident.parse.timestamps import ParsedTimestamp
@@ -61,6 +62,10 @@ class LogRecord(NamedTuple):
     continuation: re.Pattern[str] | None = None
     state: Record | None = None
 
+    def continued_by(self, pattern: re.Pattern[str] | None) -> LogRecord:
+        """Return the record with a `continuation`."""
+        return self._replace(continuation=pattern)
+
 
 IDENTITY_FIELDS = frozenset(
     (
@@ -79,9 +84,14 @@ def parse_json_object(text: str) -> dict[str, Any] | None:
         return None
 
 
-def as_mapping(value: object) -> Mapping[str, Any]:
-    """Return the value if it is a mapping, otherwise an empty one. Input files may be malformed."""
-    return value if isinstance(value, Mapping) else NO_FIELDS
+def omit_keys(fields: Mapping[str, Any], *keys: str) -> dict[str, Any]:
+    """Return a copy of a mapping without some keys."""
+    return {key: value for key, value in fields.items() if key not in keys}
+
+
+def omit_empty(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a copy of a mapping without its false values, such as the groups that did not match."""
+    return {key: value for key, value in fields.items() if value}
 
 
 def normalize_keys(value: object) -> dict[str, Any]:

@@ -3,10 +3,11 @@
 Journal and sample timestamps come from the clock of the host that ran meshlab.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 
+from meshlab.base.parsing.coercion import as_mapping
 from meshlab.incident.collect.observe.samples import FORMAT
-from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, omit_keys
 from meshlab.incident.parse.parsers.sidero.machine import decode_xid_time, format_plain, make_machine_event
 from meshlab.incident.parse.timestamps import ParsedTimestamp
 
@@ -59,7 +60,7 @@ class MeshlabFileParser(LogParser):
         if "step" in item and "time" in item and str(item.get("kind")) in _STEP_LABELS:
             return (_parse_journal_entry(item),)
         if "actor_id" in item and "data" in item and decode_xid_time(str(item.get("id"))) is not None:
-            data = item["data"] if isinstance(item["data"], Mapping) else {}
+            data = as_mapping(item["data"])
             return (
                 make_machine_event(
                     "", str(item["id"]), str(item.get("type", "")), str(item["actor_id"]), data
@@ -93,53 +94,30 @@ class MeshlabFileParser(LogParser):
         outcome = str(item.get("outcome", ""))
         sent_s = item["sent_s"]
         received_s = item.get("got_s")
-        duration_s = (
-            received_s - sent_s
-            if isinstance(received_s, (int, float)) and isinstance(sent_s, (int, float))
-            else 0.0
-        )
+        is_timed = isinstance(received_s, (int, float)) and isinstance(sent_s, (int, float))
+        duration_s = max(0.0, item["got_s"] - sent_s) if is_timed else 0.0
         answer = item.get("answer")
         error = str(item.get("error", ""))
         details = format_plain(answer) if outcome == "answered" else error
         fields = {"probe": probe, "outcome": outcome, "answer": answer, "error": error}
         text = f"{probe} of {component} {outcome}" + (f": {details}" if details else "")
         level = "info" if outcome == "answered" else "warning"
+        timestamp = self._make_timestamp(received_s)
         if not self._track_change(probe, component, outcome, as_mapping(answer)):
-            return LogRecord(
-                text,
-                self._make_timestamp(received_s),
-                level,
-                "meshlab",
-                component,
-                duration_s=max(0.0, duration_s),
-            )
+            return LogRecord(text, timestamp, level, "meshlab", component, duration_s=duration_s)
         if probe == "etcd" and as_mapping(answer).get("member_id"):
             fields |= {"member": as_mapping(answer)["member_id"], "node": component}
-        return LogRecord(
-            text,
-            self._make_timestamp(received_s),
-            level,
-            "meshlab",
-            component,
-            "sample",
-            fields,
-            max(0.0, duration_s),
-        )
+        return LogRecord(text, timestamp, level, "meshlab", component, "sample", fields, duration_s)
 
     def _track_change(self, probe: str, component: str, outcome: str, answer: Item) -> bool:
         """Store a sample and return whether it differs from the previous one. Only some samples have a boot ID."""
-        stable_fields = {name: value for name, value in answer.items() if name not in _VOLATILE_FIELDS}
-        boot_id = stable_fields.pop("boot_id", None) or self._previous_results.get(("boot", component))
-        changed = (
-            self._previous_results.get((probe, component)),
-            self._previous_results.get(("boot", component)),
-        ) != (
-            (outcome, stable_fields),
-            boot_id,
-        )
+        stable_fields = omit_keys(answer, *_VOLATILE_FIELDS)
+        previous_boot_id = self._previous_results.get(("boot", component))
+        previous_result = self._previous_results.get((probe, component))
+        boot_id = stable_fields.pop("boot_id", None) or previous_boot_id
         self._previous_results[probe, component] = (outcome, stable_fields)
         self._previous_results["boot", component] = boot_id
-        return changed
+        return previous_result != (outcome, stable_fields) or previous_boot_id != boot_id
 
 
 def _parse_journal_entry(item: Item) -> LogRecord:

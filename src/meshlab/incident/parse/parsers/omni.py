@@ -12,19 +12,20 @@ from typing import Any
 
 import orjson
 
+from meshlab.base.parsing.coercion import as_mapping
 from meshlab.incident.parse.parsers.classifier import (
     GENERIC_ERROR_CLASSIFIER,
     MessageClassifier,
     normalize_level,
 )
-from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping, parse_json_object
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, omit_keys, parse_json_object
 from meshlab.incident.parse.parsers.sidero.machine import MUTATING_API_METHOD, format_plain
 from meshlab.incident.parse.parsers.sidero.resources import parse_resource, parse_resource_row
 from meshlab.incident.parse.timestamps import (
     ParsedTimestamp,
     make_dateless_timestamp,
     parse_iso_timestamp,
-    parse_time_of_day,
+    parse_zap_timestamp,
 )
 
 _CLASSIFIER = MessageClassifier("omni.server")
@@ -97,15 +98,10 @@ class OmniParser(LogParser):
 
 def _parse_json_log(item: Item) -> LogRecord:
     """Parse a line of Omni's log. For a repeated key such as ``component``, the last value wins."""
-    raw_time = item.get("ts")
     text = str(item["msg"])
     component = str(item.get("component", ""))
-    timestamp = (
-        ParsedTimestamp(float(raw_time), 1e-6)
-        if isinstance(raw_time, (int, float))
-        else parse_iso_timestamp(str(raw_time))
-    )
-    extra_fields = {key: value for key, value in item.items() if key not in _ZAP_KEYS}
+    timestamp = parse_zap_timestamp(item.get("ts"))
+    extra_fields = omit_keys(item, *_ZAP_KEYS)
     error = str(extra_fields.get("error", ""))
     classification = (_EMBEDDED_ETCD_CLASSIFIER if "etcd" in component else _CLASSIFIER).classify(
         f"{text}: {error}" if error else text
@@ -114,9 +110,7 @@ def _parse_json_log(item: Item) -> LogRecord:
     if text.startswith("etcd audit: removed") and "id" in extra_fields:
         extra_fields |= {"member": str(extra_fields["id"]).lstrip("0"), "change": "removed"}
     level = str(item["level"])
-    details = format_plain(
-        {key: value for key, value in extra_fields.items() if key not in ("error", "member", "change")}
-    )
+    details = format_plain(omit_keys(extra_fields, "error", "member", "change"))
     full_text = text + (f": {error}" if error else "") + (f", {details}" if details else "")
     subject = str(
         extra_fields.get("machine") or extra_fields.get("machine_id") or extra_fields.get("node") or ""
@@ -169,7 +163,7 @@ def _parse_dated_line(match: re.Match[str]) -> LogRecord:
     if year != "1970":
         time_of_day = f"{match[4]}:{match[5]}:{match[6]}"
         if first_number <= 12 and second_number <= 12 and first_number != second_number:
-            timestamp = make_dateless_timestamp(parse_time_of_day(match[4], match[5], match[6]))
+            timestamp = make_dateless_timestamp(*match.group(4, 5, 6))
         else:
             day, month = (
                 (second_number, first_number) if second_number > 12 else (first_number, second_number)
@@ -218,12 +212,5 @@ def _parse_audit_event(item: Item) -> LogRecord:
     if resource_type not in _LOGIN_RESOURCES:
         change_kind = "deleted" if kind in ("destroy", "teardown") else "change"
     text = f"{actor}: {kind} {resource_type.split('.')[0]} {name}"
-    return LogRecord(
-        text,
-        timestamp,
-        "warning" if change_kind == "deleted" else "info",
-        "omni-audit",
-        "",
-        change_kind,
-        fields,
-    )
+    level = "warning" if change_kind == "deleted" else "info"
+    return LogRecord(text, timestamp, level, "omni-audit", "", change_kind, fields)

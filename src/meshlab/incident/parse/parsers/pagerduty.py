@@ -9,10 +9,10 @@ from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from meshlab.base.parsing import cells
-from meshlab.base.parsing.coercion import as_mappings
+from meshlab.base.parsing.coercion import as_mapping, as_mappings
 from meshlab.base.parsing.table import CsvTable, TableRow, parse_table
 from meshlab.incident.parse.parsers.alerts import make_alert_record
-from meshlab.incident.parse.parsers.interface import Item, LogRecord, as_mapping
+from meshlab.incident.parse.parsers.interface import Item, LogRecord
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_iso_timestamp
 from meshlab.model import InputError
 
@@ -79,11 +79,8 @@ def read_page_table(text: str, file: str) -> CsvTable | None:
     if table is None:
         return None
     has_title = not set(_TITLE_COLUMNS).isdisjoint(table.columns)
-    return (
-        table
-        if has_title and "firing" in table.columns and len(_COLUMNS.keys() & table.columns) > 1
-        else None
-    )
+    has_times = "firing" in table.columns and len(_COLUMNS.keys() & table.columns) > 1
+    return table if has_title and has_times else None
 
 
 def list_page_events(table: CsvTable) -> list[PageEvent]:

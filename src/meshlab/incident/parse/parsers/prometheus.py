@@ -14,11 +14,11 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
-from meshlab.base.parsing.coercion import as_mappings
+from meshlab.base.parsing.coercion import as_mapping, as_mappings
 from meshlab.base.units import humanize_duration
 from meshlab.incident.parse.parsers.alerts import get_subject, make_alert_record, parse_alerts
 from meshlab.incident.parse.parsers.chains.metrics import parse_chain_series
-from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping
+from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord
 from meshlab.incident.parse.parsers.metric_shifts import parse_shifts
 from meshlab.incident.parse.parsers.pagerduty import parse_page_payload
 from meshlab.incident.parse.shifts import select_finite
@@ -250,12 +250,8 @@ def _summarize_samples(name: str, times: np.ndarray, values: np.ndarray) -> list
     _, finite = select_finite(times, values)
     metric = identify_metric(name)
     is_member = metric.quantity in _MEMBER_QUANTITIES
-    if (
-        is_member
-        or metric.condition
-        or metric.is_progress
-        or (finite[1:] != finite[:-1]).sum() <= _MAX_CHANGES
-    ):
+    change_count = (finite[1:] != finite[:-1]).sum()
+    if is_member or metric.condition or metric.is_progress or change_count <= _MAX_CHANGES:
         samples = list(zip(times.tolist(), values.tolist(), strict=True))
         return list(split_segments(samples, 0.5 if is_member else _get_threshold(name)))
     begin, end = times[[0, -1]].tolist()
@@ -275,16 +271,8 @@ def _make_gap_record(labels: Mapping[str, str], begin: float, end: float, step: 
         " the state in that period is unknown"
     )
     fields = {**_make_series_fields(labels), "missing_s": end - begin, "step_s": step}
-    return LogRecord(
-        text,
-        ParsedTimestamp(end, 1e-3),
-        "notice",
-        "prometheus",
-        get_subject(labels),
-        "gap",
-        fields,
-        end - begin,
-    )
+    timestamp = ParsedTimestamp(end, 1e-3)
+    return LogRecord(text, timestamp, "notice", "prometheus", get_subject(labels), "gap", fields, end - begin)
 
 
 def _make_segment_record(
@@ -305,22 +293,15 @@ def _make_segment_record(
         return LogRecord(
             text, timestamp, "info", "prometheus", get_subject(labels), "gap", fields, duration_s
         )
-    fields |= {
-        "value": segment.last_value,
-        "first": segment.first_value if segment.before is None else segment.before,
-    }
-    fields |= {"low": segment.low, "high": segment.high}
+    first = segment.first_value if segment.before is None else segment.before
+    fields |= {"value": segment.last_value, "first": first, "low": segment.low, "high": segment.high}
     if segment.trend in ("rises", "falls"):
         value = f"{segment.trend} from {segment.first_value:.12g} to {segment.last_value:.12g}"
     elif segment.trend == "varies":
         value = f"is between {segment.low:.12g} and {segment.high:.12g}"
     else:
         value = f"is {segment.last_value:.12g}"
-        if (
-            segment.before is not None
-            and math.isfinite(segment.before)
-            and segment.before != segment.last_value
-        ):
+        if segment.before is not None and math.isfinite(first) and first != segment.last_value:
             value += f" (it was {segment.before:.12g})"
     text = f"{_format_series(labels)} {value}"
     metric = identify_metric(name)
@@ -352,15 +333,8 @@ def _parse_target(entry: Mapping[str, Any]) -> LogRecord:
     subject = get_subject(labels) or str(entry.get("scrapeUrl", ""))
     text = f"Prometheus scrapes {subject}" if healthy else f"Prometheus could not scrape {subject}: {error}"
     kind, level = ("healthy", "info") if healthy else ("unhealthy", "warning")
-    return LogRecord(
-        text,
-        parse_iso_timestamp(str(entry.get("lastScrape", ""))),
-        level,
-        "prometheus",
-        subject,
-        kind,
-        {"error": error},
-    )
+    timestamp = parse_iso_timestamp(str(entry.get("lastScrape", "")))
+    return LogRecord(text, timestamp, level, "prometheus", subject, kind, {"error": error})
 
 
 def _parse_value(text: str) -> float:
@@ -372,14 +346,8 @@ def _parse_value(text: str) -> float:
 
 def _make_series_fields(labels: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields that identify a series, its metric and its target."""
-    target = get_subject(labels)
-    job = str(labels.get("job", ""))
-    return {
-        "metric": _get_metric_name(labels),
-        "series": _format_series(labels),
-        "target": target,
-        "job": job,
-    }
+    target = {"target": get_subject(labels), "job": str(labels.get("job", ""))}
+    return {"metric": _get_metric_name(labels), "series": _format_series(labels), **target}
 
 
 def _get_metric_name(labels: Mapping[str, Any]) -> str:

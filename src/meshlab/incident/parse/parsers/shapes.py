@@ -47,7 +47,7 @@ class LineShape:
         The name of the parser.
     program, level, kind
         See `LogRecord`.
-    stamp, parse_timestamp
+    timestamp, parse_timestamp
         The position of the timestamp, and its parser.
     resolution, lacks
         See `ParsedTimestamp`. `ShapeCache` fills them in.
@@ -63,7 +63,7 @@ class LineShape:
     program: str
     level: str
     kind: str
-    stamp: slice
+    timestamp: slice
     parse_timestamp: Callable[[str], ParsedTimestamp | None]
     resolution: float = 0.0
     lacks: str = ""
@@ -196,10 +196,10 @@ class ShapeCache:
         """Return a shared instance of the shape, or None if its positions cannot be used as byte offsets."""
         spans = [
             (position.start or 0, position.stop) if position else (0, 0)
-            for position in (shape.stamp, shape.duration, shape.name)
+            for position in (shape.timestamp, shape.duration, shape.name)
         ]
         head = text[: max(*(stop for _, stop in spans), *(position + 1 for position in shape.number_starts))]
-        timestamp = shape.parse_timestamp(text[shape.stamp])
+        timestamp = shape.parse_timestamp(text[shape.timestamp])
         time = _TIME_OF_DAY_PATTERN.search(text, *spans[0])
         if not (
             timestamp
@@ -208,7 +208,7 @@ class ShapeCache:
             and raw_text.startswith(head)
         ):
             return None
-        if _ID_MASK in masked_line[shape.stamp] or _ID_MASK in masked_line[slice(*spans[1])]:
+        if _ID_MASK in masked_line[shape.timestamp] or _ID_MASK in masked_line[slice(*spans[1])]:
             return None
         spans.append(time.span() if time else spans[0])
         shape.time, shape.resolution, shape.lacks = slice(*spans[-1]), timestamp.resolution, timestamp.lacks
@@ -234,11 +234,11 @@ def _fill_columns(matches: ShapeMatches, block: LineBlock, shape: LineShape, row
     starts = block.line_starts[rows] + shape.prefix
     invalid = (data[starts[:, None] + np.array(shape.number_starts, int)] == ord("0")).any(axis=1)
     matches.seconds[rows] = np.where(
-        invalid, np.nan, _convert_timestamps(shape, _extract_column(data, starts, shape.stamp))
+        invalid, np.nan, _convert_timestamps(shape, _extract_column(data, starts, shape.timestamp))
     )
     if outer := shape.outer:
         matches.outer_seconds[rows] = _convert_timestamps(
-            outer, _extract_column(data, block.line_starts[rows], outer.stamp)
+            outer, _extract_column(data, block.line_starts[rows], outer.timestamp)
         )
     if shape.duration:
         matches.durations_s[rows] = _extract_column(data, starts, shape.duration).astype(float) * shape.unit_s
@@ -260,25 +260,27 @@ def _extract_column(data: np.ndarray, starts: np.ndarray, position: slice) -> np
     return np.asarray(windows[starts + position.start])
 
 
-def _convert_timestamps(shape: LineShape, stamps: np.ndarray) -> np.ndarray:
+def _convert_timestamps(shape: LineShape, timestamps: np.ndarray) -> np.ndarray:
     """Convert timestamps of one shape to seconds, or NaN. Its parser runs only when the date or zone changes."""
     import numpy as np
 
     if shape.parse_timestamp is parse_unix_timestamp:
-        return stamps.astype(float)
-    start = shape.stamp.start
-    characters = stamps.view(np.uint8).reshape(len(stamps), -1)
+        return timestamps.astype(float)
+    start = shape.timestamp.start
+    characters = timestamps.view(np.uint8).reshape(len(timestamps), -1)
     time = characters[:, shape.time.start - start : shape.time.stop - start]
     digits = time.astype(np.int64) - ord("0")
     # The columns are "HH:MM:SS.fraction": tens at 0, 3 and 6, units at 1, 4 and 7, and the fraction from 9.
     hour, minute, second = (10 * digits[:, 0:8:3] + digits[:, 1:8:3]).T
     decimal_places = digits[:, 9:].shape[1]
     fraction = digits[:, 9:] @ 10 ** np.arange(decimal_places)[::-1] / 10**decimal_places
-    time[(digits > 0) & (digits < 10)] = ord("0")  # turns `stamps` into midnights
-    day_changes = np.flatnonzero(np.concatenate(([True], stamps[1:] != stamps[:-1])))
+    time[(digits > 0) & (digits < 10)] = ord("0")  # turns `timestamps` into midnights
+    day_changes = np.flatnonzero(np.concatenate(([True], timestamps[1:] != timestamps[:-1])))
     days = [
         day.seconds if (day := shape.parse_timestamp(text.decode())) else np.nan
-        for text in stamps[day_changes]
+        for text in timestamps[day_changes]
     ]
-    seconds = np.repeat(days, np.diff(day_changes, append=len(stamps))) + (hour * 3600 + minute * 60 + second)
+    seconds = np.repeat(days, np.diff(day_changes, append=len(timestamps))) + (
+        hour * 3600 + minute * 60 + second
+    )
     return np.where((hour < 24) & (minute < 60) & (second < 60), seconds + fraction, np.nan)

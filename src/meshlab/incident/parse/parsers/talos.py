@@ -22,7 +22,14 @@ from meshlab.incident.parse.parsers.classifier import (
 )
 from meshlab.incident.parse.parsers.fallback import guess_level
 from meshlab.incident.parse.parsers.host.reader import make_host_record
-from meshlab.incident.parse.parsers.interface import IDENTITY_FIELDS, NO_FIELDS, Item, LogParser, LogRecord
+from meshlab.incident.parse.parsers.interface import (
+    IDENTITY_FIELDS,
+    NO_FIELDS,
+    Item,
+    LogParser,
+    LogRecord,
+    omit_keys,
+)
 from meshlab.incident.parse.parsers.shapes import LineShape
 from meshlab.incident.parse.parsers.sidero.machine import (
     MUTATING_API_METHOD,
@@ -119,12 +126,10 @@ class TalosParser(LogParser):
         if start.isdigit():
             if text[4:5] == "-":
                 match = _CONTROLLER_LOG_PATTERN.match(text)
-                return (
-                    _parse_message(
-                        match[3], parse_iso_timestamp(match[1]), normalize_level(match[2], "critical")
-                    )
-                    if match
-                    else None
+                if match is None:
+                    return None
+                return _parse_message(
+                    match[3], parse_iso_timestamp(match[1]), normalize_level(match[2], "critical")
                 )
             if text[4:5] == "/":
                 return _parse_service_line(text)
@@ -143,17 +148,10 @@ class TalosParser(LogParser):
         """Recognize debug lines, audit records and successful calls, which are most of a support bundle."""
         routine_match = _ROUTINE_LINE_PATTERN.match(text)
         record = self.parse_line(text) if routine_match and "\\x" not in text and "\\u" not in text else None
-        if (
-            not (routine_match and record and record.timestamp)
-            or record.kind
-            or not IDENTITY_FIELDS.isdisjoint(record.fields)
-        ):
+        if not (routine_match and record and record.timestamp) or record.kind:
             return None
-        if (
-            "step" in record.fields
-            or "sequence" in record.fields
-            or (routine_match["unix"] and " denied " in text)
-        ):
+        is_denial = routine_match["unix"] and " denied " in text
+        if is_denial or not record.fields.keys().isdisjoint((*IDENTITY_FIELDS, "step", "sequence")):
             return None
         group, parse_timestamp = (
             ("unix", parse_unix_timestamp) if routine_match["unix"] else ("time", parse_slashed_timestamp)
@@ -177,11 +175,8 @@ class TalosParser(LogParser):
         if isinstance(server, Mapping) and "Tag" in server:
             version = str(server["Tag"])
             node = str(server.get("NODE", ""))
-            return (
-                LogRecord(
-                    f"runs Talos {version}", None, "info", "talos", node, "state", {"version": version}
-                ),
-            )
+            fields = {"version": version}
+            return (LogRecord(f"runs Talos {version}", None, "info", "talos", node, "state", fields),)
         return None
 
     def parse_row(self, cells: Mapping[str, str]) -> LogRecord | None:
@@ -206,9 +201,8 @@ def _parse_kernel_message(
         return record._replace(subject=node)
     level = normalize_level(priority)
     if facility != "kern":
-        if (
-            level == "warning"
-        ):  # the default priority of programs that write to /dev/kmsg, such as the installer
+        # This is the default priority of programs that write to /dev/kmsg, such as the installer.
+        if level == "warning":
             level = guess_level(text) or "info"
         return LogRecord(_unescape(text), timestamp, level, "", node, wrapped_line=_unescape(text))
     return make_host_record("kernel", _unescape(text), timestamp, level, node)
@@ -239,27 +233,11 @@ def _parse_message(
     if service_match:
         classification = classify_service_state(service_match[1], service_match[2], service_match[3])
         summary = f"{service_match[1]} is {service_match[2]}: {service_match[3]}"
-        return LogRecord(
-            summary,
-            timestamp,
-            classification.severity,
-            "talos",
-            "",
-            classification.kind,
-            {**fields, **classification.fields},
-        )
+        return classification.with_fields(fields).to_record(summary, timestamp, "", "talos")
     done_match = _TASK_DONE_PATTERN.match(message)
     if done_match:
-        return LogRecord(
-            message,
-            timestamp,
-            "info",
-            "talos",
-            "",
-            "",
-            {"step": done_match[1]},
-            parse_log_duration(done_match[3]) or 0.0,
-        )
+        duration_s = parse_log_duration(done_match[3]) or 0.0
+        return LogRecord(message, timestamp, "info", "talos", "", "", {"step": done_match[1]}, duration_s)
     sequence_match = _SEQUENCE_STATUS_PATTERN.match(message)
     if sequence_match:
         if sequence_match[2]:
@@ -267,17 +245,8 @@ def _parse_message(
         else:
             action = "STOP" if sequence_match[3] else "FAILED"
         classification = classify_sequence(sequence_match[1], action, "failed" if sequence_match[5] else "")
-        duration_s = parse_log_duration(sequence_match[4]) if sequence_match[4] else None
-        return LogRecord(
-            message,
-            timestamp,
-            classification.severity,
-            "talos",
-            "",
-            classification.kind,
-            classification.fields,
-            duration_s or 0.0,
-        )
+        duration_s = parse_log_duration(sequence_match[4] or "") or 0.0
+        return classification.to_record(message, timestamp, "", "talos")._replace(duration_s=duration_s)
     error = str(fields.get("error", ""))
     level = level or ("error" if error else guess_level(message)) or "info"
     message_classification = _CLASSIFIER.classify(f"{message}: {error}" if error else message)
@@ -292,13 +261,8 @@ def _parse_message(
     if "k8s." in str(fields.get("controller")) and (node := _NODE_API_PATH.search(error)):
         fields["self"] = node[1]
     severity = message_classification.severity or ("warning" if error and level == "info" else level)
-    details = {
-        key: value
-        for key, value in fields.items()
-        if key not in ("component", "error", "self", "ready", *message_classification.fields)
-    }
     full_text = message if error in message else f"{message}: {error}"
-    if details:
+    if details := omit_keys(fields, "component", "error", "self", "ready", *message_classification.fields):
         full_text += f", {format_plain(details)}"
     return LogRecord(full_text, timestamp, severity, "talos", "", kind, fields)
 
@@ -333,20 +297,15 @@ def _parse_forwarded_line(item: Item) -> LogRecord:
     name = str(item.get("talos-service", ""))
     node = str(item.get("node") or item.get("machine") or item.get("hostname") or "")
     if "facility" in item:
+        timestamp = _parse_kernel_timestamp(str(item["talos-time"]))
         return _parse_kernel_message(
-            str(item["facility"]),
-            str(item.get("priority", "")),
-            node,
-            _parse_kernel_timestamp(str(item["talos-time"])),
-            text,
+            str(item["facility"]), str(item.get("priority", "")), node, timestamp, text
         )
     level = normalize_level(str(item.get("talos-level", "")))
     payload = {key: value for key, value in item.items() if not key.startswith("talos-")}
     if name in ("machined", "controller-runtime", ""):
-        extra_fields = {key: value for key, value in payload.items() if key != "msg"}
-        return _parse_message(text.removeprefix("[talos] "), timestamp, level, extra_fields)._replace(
-            subject=node
-        )
+        record = _parse_message(text.removeprefix("[talos] "), timestamp, level, omit_keys(payload, "msg"))
+        return record._replace(subject=node)
     inner = text
     if "caller" in item:  # restore the time and level that Talos removed from a JSON line
         payload |= {"ts": item["talos-time"], "level": item.get("talos-level", "info")}
@@ -422,39 +381,20 @@ def _parse_wireguard(text: str, match: re.Match[str]) -> LogRecord:
     lines = (line.strip().split(": ", 1) for line in text.split("\n")[1:])
     attributes = {pair[0]: pair[1] for pair in lines if len(pair) == 2 and "key" not in pair[0]}
     if match[1]:
-        summary = format_plain(attributes)
-        return LogRecord(
-            f"interface {match[1]}: {summary}",
-            None,
-            "info",
-            "wireguard",
-            "",
-            "state",
-            {"link": match[1], **attributes},
-        )
+        summary = f"interface {match[1]}: {format_plain(attributes)}"
+        return LogRecord(summary, None, "info", "wireguard", "", "state", {"link": match[1], **attributes})
     handshake = attributes.get("latest handshake", "")
     age_s = 0.0 if handshake.startswith("Now") else parse_spelled_duration(handshake)
     state = "up" if age_s is not None and age_s < PEER_DOWN_S else "down"
     received, sent = (_parse_bytes(part) for part in (attributes.get("transfer", "") + ",").split(",")[:2])
-    fields = {
-        "key": match[2],
-        "state": state,
-        "endpoint": attributes.get("endpoint", ""),
-        "handshake_ago": age_s,
-    }
+    endpoint = attributes.get("endpoint", "")
+    fields = {"key": match[2], "state": state, "endpoint": endpoint, "handshake_ago": age_s}
     fields |= {"received": received, "sent": sent, "allowed": attributes.get("allowed ips", "")}
     handshake_text = "no handshake yet" if age_s is None else f"last handshake {age_s:.0f} s ago"
     full_text = f"tunnel to {match[2]}: {state}, {handshake_text}, {received} B received, {sent} B sent"
     level = "info" if state == "up" else "warning"
-    message = LogRecord(
-        f"{full_text}, endpoint {fields['endpoint'] or 'unknown'}",
-        None,
-        level,
-        "wireguard",
-        "",
-        "mesh",
-        fields,
-    )
+    full_text += f", endpoint {endpoint or 'unknown'}"
+    message = LogRecord(full_text, None, level, "wireguard", "", "mesh", fields)
     peer = system_record("KubeSpanPeer", match[2], Health(state, state), "", wireguard=True)
     return with_state(message, peer, age=age_s)
 

@@ -26,6 +26,7 @@ from meshlab.incident.parse.parsers.interface import (
     LogParser,
     LogRecord,
     normalize_keys,
+    omit_keys,
 )
 from meshlab.incident.parse.parsers.shapes import LineShape
 from meshlab.incident.parse.parsers.state import with_state
@@ -127,19 +128,10 @@ class VaultParser(LogParser):
     def parse_line(self, text: str) -> LogRecord | None:
         first_character = text[:1]
         if first_character.isdigit():
-            match = _LOG_LINE_PATTERN.match(text)
-            if (
-                match is None
-                and text[4:5] == "/"
-                and (legacy_match := _LEGACY_LINE.match(text))
-                and "plugin/" not in legacy_match[3]
-            ):
-                return _parse_text_log(
-                    legacy_match[3], parse_slashed_timestamp(legacy_match[1]), legacy_match[2].lower()
-                )
-            return (
-                _parse_text_log(match[3], parse_iso_timestamp(match[1]), match[2].lower()) if match else None
-            )
+            if match := _LOG_LINE_PATTERN.match(text):
+                return _parse_text_log(match[3], parse_iso_timestamp(match[1]), match[2].lower())
+            if text[4:5] == "/" and (match := _LEGACY_LINE.match(text)) and "plugin/" not in match[3]:
+                return _parse_text_log(match[3], parse_slashed_timestamp(match[1]), match[2].lower())
         if first_character == "[":
             match = _LINE_WITHOUT_TIMESTAMP.match(text)
             return _parse_text_log(match[2], None, match[1].lower()) if match else None
@@ -147,31 +139,14 @@ class VaultParser(LogParser):
             match = _BANNER.match(text)
             return _parse_banner(text, match) if match else None
         if first_character in ("E", "e", "F") and _FATAL_ERROR.match(text):
-            seal_fields = {"keeper": True} if _AUTO_UNSEAL_ERROR.search(text) else {}
+            fields = {"error": text, **({"keeper": True} if _AUTO_UNSEAL_ERROR.search(text) else {})}
             return LogRecord(
-                text,
-                None,
-                "critical",
-                "vault",
-                "",
-                "crash",
-                {"error": text, **seal_fields},
-                continuation=_INDENTED_LINE,
+                text, None, "critical", "vault", "", "crash", fields, continuation=_INDENTED_LINE
             )
         if first_character == "E" and _API_ERROR.match(text):
             details = " ".join(text.split())
-            classification = _CLASSIFIER.classify(details)
-            severity = classification.severity or "error"
-            return LogRecord(
-                details,
-                None,
-                severity,
-                "vault",
-                "",
-                classification.kind,
-                classification.fields,
-                continuation=_API_ERROR_CONTINUATION,
-            )
+            record = _CLASSIFIER.classify(details).to_record(details, None, "error", "vault")
+            return record.continued_by(_API_ERROR_CONTINUATION)
         return None
 
     def detect_shape(self, text: str) -> LineShape | None:
@@ -249,13 +224,9 @@ def _make_record(
     if not classification.kind:
         classification = failure
     elif failure.kind:
-        failure_fields = {"dialled" if key == "peer" else key: value for key, value in failure.fields.items()}
-        fields |= {"failure": failure.kind, **failure_fields}
-    if (
-        classification.kind
-        and not _is_key_mismatch(classification)
-        and _AUTO_UNSEAL_ERROR.search(f"{message}: {error}")
-    ):
+        fields |= failure.to_cause_fields()
+    may_be_key_service = classification.kind and not _is_key_mismatch(classification)
+    if may_be_key_service and _AUTO_UNSEAL_ERROR.search(f"{message}: {error}"):
         fields["keeper"] = True
     if classification.kind == "audit-blocked" and (device := _AUDIT_DEVICE_ERROR.search(error)):
         fields |= {"device": device[1], "reason": device[2]}
@@ -435,12 +406,11 @@ def _make_server_record(name: str, status: str) -> Record:
 
 def _parse_key_value_table(item: Item) -> LogRecord:
     """Parse a status table. Any other table may be a secret, so only its keys are kept."""
-    if "Sealed" not in item:
-        names = ", ".join(str(key) for key in item if key not in ("Key", "---"))
+    rows = omit_keys(item, "Key", "---")
+    if "Sealed" not in rows:
+        names = ", ".join(map(str, rows))
         return LogRecord(f"vault printed {names} (values are not shown)", None, "info", "vault")
-    fields = {
-        _normalize_key(str(key).lower()): value for key, value in item.items() if key not in ("Key", "---")
-    }
+    fields = {_normalize_key(str(key).lower()): value for key, value in rows.items()}
     fields.pop("unseal_nonce", None)
     sealed = fields["sealed"] == "true"
     text = (
@@ -503,20 +473,11 @@ def _parse_autopilot_state(state: Mapping[str, Any]) -> Iterator[LogRecord]:
                 "server": name,
                 "address": attributes.get("address", ""),
                 "status": attributes.get("status", ""),
-            }
-            server_fields |= {
                 "last_contact": parse_log_duration(str(attributes.get("lastcontact", ""))),
                 "index": attributes.get("lastindex"),
             }
             health = "healthy" if server_healthy else "unhealthy"
             details = f"{name} is {health}, {server_fields['status']}, at {server_fields['address']}"
             details += f", last contact {attributes.get('lastcontact') or 'never'}"
-            yield LogRecord(
-                details,
-                None,
-                "info" if server_healthy else "warning",
-                "vault",
-                str(name),
-                health,
-                server_fields,
-            )
+            level = "info" if server_healthy else "warning"
+            yield LogRecord(details, None, level, "vault", str(name), health, server_fields)

@@ -30,6 +30,7 @@ from meshlab.incident.parse.parsers.interface import (
     LogParser,
     LogRecord,
     dispatch_by_first_character,
+    omit_keys,
 )
 from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import (
@@ -38,7 +39,6 @@ from meshlab.incident.parse.timestamps import (
     make_yearless_timestamp,
     parse_iso_timestamp,
     parse_log_duration,
-    parse_time_of_day,
 )
 
 MESSAGE_CLASSIFIER = MessageClassifier("ethereum.clients", parse_field_value)
@@ -132,10 +132,8 @@ def _parse_geth(text: str) -> LogRecord | None:
     match = _GETH_LINE_PATTERN.match(text)
     if match is None:
         return None
-    level, month, day, hours, minutes, seconds, fraction, message = match.groups()
-    timestamp = make_yearless_timestamp(
-        month, day, parse_time_of_day(hours, minutes, seconds, fraction), fraction
-    )
+    level, *time, message = match.groups()
+    timestamp = make_yearless_timestamp(*time)
     record = _make_record("erigon" if text[0] == "[" else "geth", timestamp, normalize_level(level), message)
     return record if message else record._replace(text=_PLACEHOLDER_TEXT, continuation=_GETH_CONTINUATION)
 
@@ -155,15 +153,12 @@ def _parse_lighthouse(text: str) -> LogRecord | None:
     match = _LIGHTHOUSE_LINE_PATTERN.match(text)
     if match is None:
         return None
-    month, day, hours, minutes, seconds, fraction, level, message = match.groups()
-    timestamp = make_yearless_timestamp(
-        month, day, parse_time_of_day(hours, minutes, seconds, fraction), fraction
-    )
+    *time, level, message = match.groups()
+    timestamp = make_yearless_timestamp(*time)
     colon = message.find(": ")
     fields_start = message.rfind(" ", 0, colon) if colon > 0 else 0
-    if (
-        message[fields_start - 1 : fields_start] == ","
-    ):  # log files use a comma where the terminal uses padding
+    # Log files use a comma where the terminal uses padding.
+    if message[fields_start - 1 : fields_start] == ",":
         message = message[: fields_start - 1] + message[fields_start:]
     return _make_record("lighthouse", timestamp, normalize_level(level), message, _parse_lighthouse_fields)
 
@@ -211,18 +206,12 @@ def _identify_by_message(client: str, message: str) -> str:
 def _parse_teku_or_nethermind(text: str) -> LogRecord | None:
     match = _TEKU_LINE_PATTERN.match(text)
     if match:
-        day, hours, minutes, seconds, fraction, level, message = match.groups()
-        time_of_day_s = parse_time_of_day(hours, minutes, seconds, fraction)
-        timestamp = (
-            parse_iso_timestamp(text[:23]) if day else make_dateless_timestamp(time_of_day_s, fraction)
-        )
+        day, *time, level, message = match.groups()
+        timestamp = parse_iso_timestamp(text[:23]) if day else make_dateless_timestamp(*time)
         return _make_record(_identify_by_message("teku", message), timestamp, normalize_level(level), message)
-    match = _NETHERMIND_CONSOLE.match(text)
-    if match:
-        timestamp = make_yearless_timestamp(
-            match[2], match[1], parse_time_of_day(match[3], match[4], match[5])
-        )
-        return _make_record("nethermind", timestamp, "", match[6])
+    if match := _NETHERMIND_CONSOLE.match(text):
+        day, month, *time, message = match.groups()
+        return _make_record("nethermind", make_yearless_timestamp(month, day, *time), "", message)
     return None
 
 
@@ -235,10 +224,8 @@ def _parse_bracketed_line(text: str) -> LogRecord | None:
 
 def _parse_nimbus(text: str) -> LogRecord | None:
     match = _NIMBUS_LINE_PATTERN.match(text)
-    return (
-        _make_record("nimbus", parse_iso_timestamp(match[2]), normalize_level(match[1]), match[3])
-        if match
-        else None
+    return match and _make_record(
+        "nimbus", parse_iso_timestamp(match[2]), normalize_level(match[1]), match[3]
     )
 
 
@@ -357,31 +344,22 @@ def _parse_json_log(item: Item) -> LogRecord | None:
     if "timestamp" in item and isinstance(fields, dict) and "message" in fields:
         pairs = (str(value) if key == "message" else f"{key}={value}" for key, value in fields.items())
         program = _identify_rust_program(str(item.get("target") or ""), " ".join(pairs))
-        timestamp = item["timestamp"]
-        level = item.get("level")
-        text = fields["message"]
-        extra_fields = {key: value for key, value in fields.items() if key != "message"}
+        timestamp, level, text = item["timestamp"], item.get("level"), fields["message"]
+        extra_fields = omit_keys(fields, "message")
     elif "msg" not in item:
         return None
     elif "lvl" in item:
         program, timestamp = ("nimbus", item["ts"]) if "ts" in item else ("geth", item.get("t"))
-        level = item["lvl"]
-        text = item["msg"]
-        extra_fields = {key: value for key, value in item.items() if key not in ("lvl", "t", "ts", "msg")}
+        level, text = item["lvl"], item["msg"]
+        extra_fields = omit_keys(item, "lvl", "t", "ts", "msg")
     elif "ts" in item and item.get("level") in ("TRCE", "DEBG", "INFO", "WARN", "ERRO", "CRIT"):
         program = "lighthouse"
-        timestamp = item["ts"]
-        level = item["level"]
-        text = item["msg"]
-        extra_fields = {key: value for key, value in item.items() if key not in ("level", "ts", "msg")}
+        timestamp, level, text = item["ts"], item["level"], item["msg"]
+        extra_fields = omit_keys(item, "level", "ts", "msg")
     elif "prefix" in item and "time" in item:
         program = "prysm"
-        timestamp = item["time"]
-        level = item.get("level")
-        text = item["msg"]
-        extra_fields = {
-            key: value for key, value in item.items() if key not in ("level", "time", "msg", "prefix")
-        }
+        timestamp, level, text = item["time"], item.get("level"), item["msg"]
+        extra_fields = omit_keys(item, "level", "time", "msg", "prefix")
     else:
         return None
     separator, equals = (", ", ": ") if program == "lighthouse" else (" ", "=")

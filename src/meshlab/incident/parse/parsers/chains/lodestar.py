@@ -12,7 +12,6 @@ from meshlab.incident.parse.timestamps import (
     ParsedTimestamp,
     make_yearless_timestamp,
     parse_iso_timestamp,
-    parse_time_of_day,
 )
 
 _LEVELS = ("error", "warn", "info", "verbose", "debug", "trace")
@@ -42,11 +41,8 @@ def split_line(text: str) -> LodestarLine | None:
     match = _LINE_PATTERN.match(text)
     if match is None:
         return None
-    month, day, hours, minutes, seconds, fraction, level, message = match.groups()
-    timestamp = None
-    if month:
-        time_of_day_s = parse_time_of_day(hours, minutes, seconds, fraction)
-        timestamp = make_yearless_timestamp(month, day, time_of_day_s, fraction)
+    month, day, *time, level, message = match.groups()
+    timestamp = make_yearless_timestamp(month, day, *time) if month else None
     return LodestarLine(timestamp, _normalize_level(level), message)
 
 

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from meshlab.base.parsing.coercion import as_mappings
+from meshlab.base.parsing.coercion import as_mapping, as_mappings
 from meshlab.incident.parse.parsers.chains.limits import SYSTEM_ERRORS, find_exceeded_limit
 from meshlab.incident.parse.parsers.chains.pairs import parse_equals_pairs, parse_field_value
 from meshlab.incident.parse.parsers.classifier import MessageClassifier, normalize_level
@@ -94,17 +94,8 @@ def _parse_log_line(timestamp: str, level: str, module: str, text: str) -> LogRe
     continuation = _CONTINUATION if (is_datapoint and text.count('"') % 2) or not text else None
     # A placeholder for a message that starts on the next line.
     text = text or "what stands below"
-    return LogRecord(
-        text,
-        parse_iso_timestamp(timestamp),
-        severity or normalize_level(level),
-        program,
-        "",
-        kind,
-        fields,
-        duration_s,
-        continuation=continuation,
-    )
+    time, level = parse_iso_timestamp(timestamp), severity or normalize_level(level)
+    return LogRecord(text, time, level, program, "", kind, fields, duration_s, continuation=continuation)
 
 
 def _parse_panic(thread: str, body: str) -> LogRecord:
@@ -164,6 +155,7 @@ def _parse_rpc_response(result: object, error: object) -> LogRecord | None:
 
 
 def _parse_rpc_result(result: Mapping[str, Any]) -> LogRecord | None:
+    fields: dict[str, Any]
     if "absoluteSlot" in result:
         fields = {
             "slot": result["absoluteSlot"],
@@ -171,21 +163,19 @@ def _parse_rpc_result(result: Mapping[str, Any]) -> LogRecord | None:
             "epoch": result.get("epoch"),
         }
         text = f"the validator is at slot {fields['slot']}, block {fields['block']}, epoch {fields['epoch']}"
-        return LogRecord(text, None, "info", "solana", "", "state", fields)
-    if "solana-core" in result:
-        version = str(result["solana-core"])
-        return LogRecord(
-            f"the validator has version {version}", None, "info", "solana", "", "state", {"version": version}
-        )
-    if "current" in result and "delinquent" in result:
+    elif "solana-core" in result:
+        fields = {"version": str(result["solana-core"])}
+        text = f"the validator has version {fields['version']}"
+    elif "current" in result and "delinquent" in result:
         lagging = [str(validator.get("nodePubkey")) for validator in as_mappings(result["delinquent"])]
+        fields = {"delinquent": lagging[:100]}
         text = f"{len(lagging)} of {len(lagging) + len(as_mappings(result['current']))} validators are delinquent"
-        return LogRecord(text, None, "info", "solana", "", "state", {"delinquent": lagging[:100]})
-    context = result.get("context")
-    if isinstance(context, dict) and "slot" in context:
-        text = f"response at slot {context['slot']}"
-        return LogRecord(text, None, "info", "solana", "", "state", {"slot": context["slot"]})
-    return None
+    elif "slot" in as_mapping(result.get("context")):
+        fields = {"slot": result["context"]["slot"]}
+        text = f"response at slot {fields['slot']}"
+    else:
+        return None
+    return LogRecord(text, None, "info", "solana", "", "state", fields)
 
 
 PARSER = SolanaParser()

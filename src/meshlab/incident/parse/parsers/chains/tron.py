@@ -44,9 +44,8 @@ class TronParser(LogParser):
         match = _LOG_LINE_PATTERN.match(text) if text[2:3] == ":" else None
         if match is None:
             return None
-        hours, minutes, seconds, fraction, level, _, _, location, message = match.groups()
-        time_of_day_s = parse_time_of_day(hours, minutes, seconds, fraction)
-        timestamp = make_dateless_timestamp(time_of_day_s, fraction)
+        *time, level, _, _, location, message = match.groups()
+        timestamp = make_dateless_timestamp(*time)
         if _JVM_CRASH in message:  # The JVM prints this after any line.
             text = message[message.index(_JVM_CRASH) :].strip()
             record = LogRecord(text, timestamp, "critical", "tron", "", "crash", continuation=_CONTINUATION)
@@ -57,7 +56,7 @@ class TronParser(LogParser):
         else:
             record = _make_record(timestamp, normalize_level(level), message.strip())
         if record.kind:  # An onset and a trend need no date.
-            return record._replace(fields={**record.fields, "time_of_day_s": time_of_day_s})
+            return record._replace(fields={**record.fields, "time_of_day_s": parse_time_of_day(*time)})
         return record
 
     def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
@@ -81,17 +80,9 @@ def _make_record(timestamp: ParsedTimestamp | None, level: str, text: str) -> Lo
         fields = {**fields, "too_old": "rule"}
     if kind == "overload" and (limit_name := find_exceeded_limit(text)):
         fields = {**fields, "limit": limit_name}
-    return LogRecord(
-        # The fallback is a placeholder for a message that starts on the next line.
-        _STACK_FRAME_PATTERN.sub("", text) or "what stands below",
-        timestamp,
-        severity or level,
-        "tron",
-        "",
-        kind,
-        fields,
-        continuation=_CONTINUATION,
-    )
+    # The fallback is a placeholder for a message that starts on the next line.
+    text = _STACK_FRAME_PATTERN.sub("", text) or "what stands below"
+    return LogRecord(text, timestamp, severity or level, "tron", "", kind, fields, continuation=_CONTINUATION)
 
 
 def _parse_peer_stats(timestamp: ParsedTimestamp | None, stats: re.Match[str], message: str) -> LogRecord:

@@ -6,7 +6,7 @@ Formats follow coreutils 8 and 9, procps 3 and 4, sysstat 12, smartmontools 7, n
 import re
 from collections.abc import Mapping
 
-from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.parsers.interface import LogRecord, omit_keys
 from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import parse_ctime
 
@@ -98,17 +98,8 @@ def parse_free(text: str) -> LogRecord | None:
             fields["available_percent"] = round(100 * parse_size(available or free) / total_size, 1)
         elif total_size:
             fields["swap_used_percent"] = round(100 * parse_size(used) / total_size, 1)
-    details = ", ".join(f"{name.replace('_', ' ')} {value:g}" for name, value in fields.items())
-    return LogRecord(
-        f"memory: {details or 'see below'}",
-        None,
-        "info",
-        "free",
-        "",
-        "sample",
-        fields,
-        continuation=_FREE_CONTINUATION,
-    )
+    summary = f"memory: {_format_numbers(fields) or 'see below'}"
+    return LogRecord(summary, None, "info", "free", "", "sample", fields, continuation=_FREE_CONTINUATION)
 
 
 def parse_size(text: str) -> float:
@@ -139,9 +130,7 @@ def parse_smart(text: str) -> LogRecord | None:
     for name, value in _NUMERIC_FIELD_PATTERN.findall(text):
         field_name = _HEALTH_FIELDS.get(name.strip().lower().replace("_", " "))
         if field_name:
-            fields[field_name] = (
-                int(value.replace(",", ""), 0) if value.startswith("0x") else int(value.replace(",", ""))
-            )
+            fields[field_name] = int(value.replace(",", ""), 16 if value.startswith("0x") else 10)
     for name, failed, raw in _SMART_ATTRIBUTE_PATTERN.findall(text):
         fields[name.lower()] = int(raw)
         if failed != "-":
@@ -158,16 +147,8 @@ def parse_smart(text: str) -> LogRecord | None:
     kind, level = ("hardware", "error") if failing else ("state", "info")
     device, program = (nvme[1], "nvme") if nvme else ("", "smartctl")
     continuation = _NVME_CONTINUATION if nvme else _SMART_CONTINUATION
-    return LogRecord(
-        f"the disk: {details or 'see below'}",
-        timestamp,
-        level,
-        program,
-        device,
-        kind,
-        fields,
-        continuation=continuation,
-    )
+    summary = f"the disk: {details or 'see below'}"
+    return LogRecord(summary, timestamp, level, program, device, kind, fields, continuation=continuation)
 
 
 def parse_fio(text: str) -> LogRecord | None:
@@ -183,21 +164,13 @@ def parse_fio(text: str) -> LogRecord | None:
     if percentiles and p99:
         fields["sync_p99_s"] = int(p99[1]) / _UNITS_PER_SECOND[percentiles["unit"]]
     is_slow = float(fields.get("sync_p99_s", 0)) > 0.01
-    details = ", ".join(
-        f"{name.replace('_', ' ')} {value:g}"
-        for name, value in fields.items()
-        if isinstance(value, (int, float))
-    )
     kind, level = ("slow-disk", "warning") if is_slow else ("sample", "info")
-    return LogRecord(
-        f"fio's job {match['job']}: {details}",
-        parse_ctime(match["when"]),
-        level,
-        "fio",
-        match["job"],
-        kind,
-        fields,
-    )
+    summary = f"fio's job {match['job']}: {_format_numbers(omit_keys(fields, 'job'))}"
+    return LogRecord(summary, parse_ctime(match["when"]), level, "fio", match["job"], kind, fields)
+
+
+def _format_numbers(fields: Mapping[str, float]) -> str:
+    return ", ".join(f"{name.replace('_', ' ')} {value:g}" for name, value in fields.items())
 
 
 def _parse_number(text: str) -> float:

@@ -6,14 +6,13 @@ only if its counters show blocked packets.
 
 import re
 
-from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.parsers.interface import Item, LogRecord
 from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import (
     ParsedTimestamp,
     make_dateless_timestamp,
     parse_ctime,
     parse_iso_timestamp,
-    parse_time_of_day,
 )
 
 _IP_LINK_PATTERN = lazy_regex(
@@ -28,7 +27,7 @@ _INTERFACE_MTU = lazy_regex(r"(?<![\w.@-])([\w.@-]++): mtu (\d+)(?: |$)")
 _PACKET_LINE_PATTERN = lazy_regex(
     r"(?:(?P<day>\d{4}-\d\d-\d\d) )?(?:(?P<h>\d\d):(?P<m>\d\d):(?P<s>\d\d)|(?P<epoch>\d{9,11}))\.(?P<f>\d{6,9}) "
     r"(?:\S+ +(?:In|Out|B|M|P) +)?"
-    r"(?P<said>(?:IP6?|ARP)[ ,].*|(?:[\da-f]{2}:){5}[\da-f]{2} > [\da-f:]{17}, ethertype .*)",
+    r"(?P<packet>(?:IP6?|ARP)[ ,].*|(?:[\da-f]{2}:){5}[\da-f]{2} > [\da-f:]{17}, ethertype .*)",
     re.S,
 )
 _ENDPOINTS = lazy_regex(r"(?:^IP6? |, length \d+: |\n +)(\S+) > (\S+): ")
@@ -100,15 +99,8 @@ def parse_link(text: str) -> LogRecord | None:
         link_state = brief_match[2]
         kind = "link" if "DOWN" in link_state else "state"
         link_fields = {"interface": name, "state": link_state, "addresses": brief_match[3] or ""}
-        return LogRecord(
-            f"{name} is {link_state} {brief_match[3] or ''}".strip(),
-            None,
-            "info",
-            "ip",
-            name,
-            kind,
-            link_fields,
-        )
+        summary = f"{name} is {link_state} {brief_match[3] or ''}".strip()
+        return LogRecord(summary, None, "info", "ip", name, kind, link_fields)
     return None
 
 
@@ -122,22 +114,13 @@ def parse_packet(text: str) -> LogRecord | None:
     elif match["day"]:
         timestamp = parse_iso_timestamp(text)
     else:
-        timestamp = make_dateless_timestamp(
-            parse_time_of_day(match["h"], match["m"], match["s"], match["f"]), match["f"]
-        )
-    description = match["said"]
-    endpoints = _ENDPOINTS.search(match["said"])
+        timestamp = make_dateless_timestamp(*match.group("h", "m", "s", "f"))
+    description = match["packet"]
+    endpoints = _ENDPOINTS.search(description)
     fields = {"source": endpoints[1], "target": endpoints[2]} if endpoints else {}
     if too_big := _PACKET_TOO_BIG_PATTERN.search(description):
-        return LogRecord(
-            description,
-            timestamp,
-            "warning",
-            "tcpdump",
-            "",
-            "mtu",
-            {**fields, "mtu": int(too_big[1]), "passed": False},
-        )
+        fields |= {"mtu": int(too_big[1]), "passed": False}
+        return LogRecord(description, timestamp, "warning", "tcpdump", "", "mtu", fields)
     exchange = _REQUEST_OR_REPLY.search(description) if endpoints else None
     if endpoints and exchange and exchange.lastgroup:
         protocol = next(name for name in ("wireguard", "tcp", "icmp") if exchange[name])
@@ -165,35 +148,24 @@ def parse_firewall_rule(text: str) -> LogRecord | None:
         summary = " ".join(f"{match['rule']} {verdict}".split())
         if has_blocked:
             summary = f"{packets} packets were blocked by: {summary}"
-        return LogRecord(
-            summary,
-            None,
-            "warning" if has_blocked else "info",
-            "filter",
-            "",
-            "blocked" if has_blocked else "",
-            fields,
-        )
+        return _make_firewall_record(summary, has_blocked, fields)
     chain = _IPTABLES_CHAIN_PATTERN.match(text)
     if chain:
         packets = _parse_count(chain[3])
         has_blocked = bool(packets) and chain[2] in ("DROP", "REJECT")
         fields = {"chain": chain[1], "packets": packets, "verdict": (chain[2] or "").lower()}
-        return LogRecord(
-            text,
-            None,
-            "warning" if has_blocked else "info",
-            "filter",
-            "",
-            "blocked" if has_blocked else "",
-            fields,
-        )
+        return _make_firewall_record(text, has_blocked, fields)
     save_match = _IPTABLES_SAVE_LINE.match(text)
     if save_match:
         return LogRecord(text, parse_ctime(save_match["when"] or ""), "info", "filter")
     if _NFT_TABLE_PATTERN.match(text) or _IPTABLES_HEADER.match(text):
         return LogRecord(text.strip(), None, "info", "filter")
     return None
+
+
+def _make_firewall_record(text: str, has_blocked: bool, fields: Item) -> LogRecord:
+    kind, level = ("blocked", "warning") if has_blocked else ("", "info")
+    return LogRecord(text, None, level, "filter", "", kind, fields)
 
 
 def _parse_count(text: str | None) -> int:

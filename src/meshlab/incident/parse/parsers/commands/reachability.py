@@ -87,20 +87,11 @@ def parse_ping(text: str) -> LogRecord | None:
     timestamp = ParsedTimestamp(float(times[-1]), 1e-6) if times else None
     summary = f"{received} of {sent} pings of {size} bytes to {target} were answered"
     if not counts and not replies:
-        return LogRecord(
-            f"pings of {size} bytes to {target}",
-            timestamp,
-            "info",
-            "ping",
-            target,
-            "",
-            fields,
-            continuation=_PING_CONTINUATION,
-        )
-    if unreachable := _UNREACHABLE.search(text):
+        kind, level = "", "info"
+        summary = f"pings of {size} bytes to {target}"
+    elif unreachable := _UNREACHABLE.search(text):
         fields["error"] = unreachable[0]
-        kind = "timeout"
-        level = "error"
+        kind, level = "timeout", "error"
         summary += f": {unreachable[0]}"
     elif size != _DEFAULT_PING_BYTES or mtu:
         kind = "mtu"
@@ -150,18 +141,16 @@ def parse_traceroute(text: str) -> LogRecord | None:
     reached = match[2] in re.split(r"[\s()]+", last_hop)
     fields = {"target": match[2], "hops": number, "passed": reached}
     if not hops:
-        return LogRecord(
-            text, None, "info", "traceroute", match[2], "", fields, continuation=_TRACEROUTE_CONTINUATION
-        )
-    summary = f"{match[2]} is reached over {number} hops"
-    if not reached:
+        kind, level, summary = "", "info", text
+    elif reached:
+        kind, level, summary = "healthy", "info", f"{match[2]} is reached over {number} hops"
+    else:
+        kind, level = "timeout", "warning"
         summary = (
             f"{match[2]} is not reached: the last that answers is {last_hop.split('  ')[0]}, hop {number}"
         )
-    kind, level = ("healthy", "info") if reached else ("timeout", "warning")
-    return LogRecord(
-        summary, None, level, "traceroute", match[2], kind, fields, continuation=_TRACEROUTE_CONTINUATION
-    )
+    record = LogRecord(summary, None, level, "traceroute", match[2], kind, fields)
+    return record.continued_by(_TRACEROUTE_CONTINUATION)
 
 
 def parse_tracepath(text: str) -> LogRecord | None:
@@ -173,16 +162,8 @@ def parse_tracepath(text: str) -> LogRecord | None:
     fields = {"passed": reached, **({"mtu": min(sizes)} if sizes else {})}
     summary = f"the path has MTU {min(sizes)}" if sizes else "a path"
     summary += ", destination reached" if reached else ""
-    return LogRecord(
-        summary,
-        None,
-        "info",
-        "tracepath",
-        "",
-        "mtu" if sizes else "",
-        fields,
-        continuation=_TRACEPATH_CONTINUATION,
-    )
+    record = LogRecord(summary, None, "info", "tracepath", "", "mtu" if sizes else "", fields)
+    return record.continued_by(_TRACEPATH_CONTINUATION)
 
 
 def parse_mtr_report(text: str) -> LogRecord | None:
@@ -230,11 +211,8 @@ def parse_curl(text: str) -> LogRecord | None:
     """Parse curl's verbose output or its final error."""
     failure = _CURL_ERROR_PATTERN.search(text)
     if failure is None:
-        return (
-            LogRecord(text.strip(), None, "info", "curl", continuation=_CURL_CONTINUATION)
-            if _CURL_BEGIN.match(text)
-            else None
-        )
+        record = LogRecord(text.strip(), None, "info", "curl", continuation=_CURL_CONTINUATION)
+        return record if _CURL_BEGIN.match(text) else None
     code = int(failure[1])
     message = failure[2]
     kind, level = _CURL_KINDS.get(code, ("unhealthy", "error"))
@@ -243,9 +221,7 @@ def parse_curl(text: str) -> LogRecord | None:
         kind = "timeout" if re.search(r"timed out|No route|unreachable", text) else "refused"
     endpoint = re.search(r"(?:connect to|resolve host:?|Connection to) (\S+)(?: port (\d+))?", message)
     target = endpoint[1] if endpoint else ""
-    fields = {
-        "code": code,
-        "target": target,
-        **({"port": int(endpoint[2])} if endpoint and endpoint[2] else {}),
-    }
+    fields = {"code": code, "target": target}
+    if endpoint and endpoint[2]:
+        fields["port"] = int(endpoint[2])
     return LogRecord(f"curl: {message}", None, level, "curl", target, kind, fields)

@@ -29,15 +29,8 @@ def parse_setting(text: str) -> LogRecord | None:
         name = match[1].replace("/", ".")
         value = match[2].strip()
         fields = {"limit": name, "current": int(value) if re.fullmatch(r"\d{1,18}", value) else value}
-        return LogRecord(
-            f"{name} is {value}",
-            None,
-            "info",
-            "sysctl",
-            "",
-            "state" if name in _RELEVANT_SYSCTLS else "",
-            fields,
-        )
+        kind = "state" if name in _RELEVANT_SYSCTLS else ""
+        return LogRecord(f"{name} is {value}", None, "info", "sysctl", "", kind, fields)
     match = _ULIMIT_LINE_PATTERN.match(text)
     if match:
         fields = {"limit": match[1], "current": int(match[2]) if match[2].isdigit() else match[2]}

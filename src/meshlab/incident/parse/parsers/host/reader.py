@@ -23,14 +23,14 @@ from meshlab.incident.parse.timestamps import (
     ParsedTimestamp,
     make_dateless_timestamp,
     make_yearless_timestamp,
-    move_to_year,
+    make_zoneless_timestamp,
     parse_iso_timestamp,
     parse_log_duration,
-    parse_time_of_day,
 )
 
 _SEVERITIES = ("critical", "critical", "critical", "error", "warning", "notice", "info", "debug")
 """The level for each syslog severity, from 0 (emerg) to 7 (debug)."""
+_JOURNAL_FIELDS = {"_BOOT_ID": "boot", "_SYSTEMD_UNIT": "unit", "UNIT": "unit", "CONTAINER_NAME": "container"}
 
 _HOST = r"(?P<host>[\w.%-]+|<[\w -]{1,30}>|[\da-fA-F]*:[\da-fA-F:.]+)"
 _PROGRAM = r"(?P<program>[^\s:\[\]]+)"
@@ -43,13 +43,13 @@ _SHORT_FORMAT_PATTERN = lazy_regex(
     re.S,
 )
 _ZONED_FORMAT_PATTERN = lazy_regex(
-    r"(?P<stamp>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{6})?(?:Z|[+-]\d\d:?\d\d)|\d{10}\.\d{6}|\d\d:\d\d:\d\d"
+    r"(?P<timestamp>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{6})?(?:Z|[+-]\d\d:?\d\d)|\d{10}\.\d{6}|\d\d:\d\d:\d\d"
     rf"|[A-Z][a-z]{{2}} \d{{4}}-\d\d-\d\d \d\d:\d\d:\d\d [A-Z+-]\w{{1,5}}) "
     rf"{_HOST} {_PROGRAM}(?P<pid>\[\d{{1,10}}\])?: ?(?P<text>.*)",
     re.S,
 )
 _RFC_5424 = lazy_regex(
-    rf"<(?P<priority>\d{{1,3}})>1 (?P<stamp>\S+) {_HOST} (?P<program>\S+) (?P<pid>\S+) \S+ "
+    rf"<(?P<priority>\d{{1,3}})>1 (?P<timestamp>\S+) {_HOST} (?P<program>\S+) (?P<pid>\S+) \S+ "
     r"(?:-|(?:\[(?:[^\]\"]|\"(?:\\.|[^\"\\])*\")*\])+) ?\ufeff?(?P<text>.*)",
     re.S,
 )
@@ -81,7 +81,8 @@ _UNIT_HEADER_PATTERN = lazy_regex(
 )
 _UNIT_STATE_PATTERN = lazy_regex(r"^ +Active: (?P<state>\S+ \([^)\n]*\))(?: since (?P<since>[^;\n]+))?", re.M)
 _VERBOSE_FORMAT_PATTERN = lazy_regex(
-    r"(?P<stamp>[A-Z][a-z]{2} \d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{6} \w+) \[s=[0-9a-f]+;(?P<fields>.*)", re.S
+    r"(?P<timestamp>[A-Z][a-z]{2} \d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{6} \w+) \[s=[0-9a-f]+;(?P<fields>.*)",
+    re.S,
 )
 _VERBOSE_FIELD_PATTERN = lazy_regex(r"^ {4}([A-Z_][A-Z0-9_]*)=(.*(?:\n {5,}.*)*)", re.M)
 BARE_KERNEL_MESSAGE = lazy_regex(
@@ -125,22 +126,12 @@ def _parse_short_format(text: str) -> LogRecord | None:
     match = _SHORT_FORMAT_PATTERN.match(text)
     if match is None:
         return None
-    fraction = match["fraction"]
-    time_of_day_s = parse_time_of_day(match["hour"], match["minute"], match["second"], fraction)
-    timestamp = make_yearless_timestamp(
-        match["month"], match["day"].replace(" ", "0"), time_of_day_s, fraction
-    )
+    timestamp = make_yearless_timestamp(*match.group("month", "day", "hour", "minute", "second", "fraction"))
     if timestamp is None:
         return None
     pid: Mapping[str, Any] = {"pid": int(match["pid"])} if match["pid"] else NO_FIELDS
-    return make_host_record(
-        match["program"] or "syslog",
-        match["text"],
-        timestamp,
-        _parse_priority(match["priority"]),
-        match["host"] or match["only"] or "",
-        pid,
-    )
+    level, host = _parse_priority(match["priority"]), match["host"] or match["only"] or ""
+    return make_host_record(match["program"] or "syslog", match["text"], timestamp, level, host, pid)
 
 
 def _parse_program_prefix(text: str) -> LogRecord | None:
@@ -152,7 +143,7 @@ def _parse_zoned_format(text: str) -> LogRecord | None:
     match = _ZONED_FORMAT_PATTERN.match(text)
     if match is None or (match["pid"] is None and match["program"] not in _PROGRAMS_WITHOUT_PID):
         return None
-    timestamp = _parse_journal_timestamp(match["stamp"])
+    timestamp = _parse_journal_timestamp(match["timestamp"])
     if timestamp is None:
         return None
     pid: Mapping[str, Any] = {"pid": int(match["pid"][1:-1])} if match["pid"] else NO_FIELDS
@@ -164,7 +155,7 @@ def _parse_journal_timestamp(text: str) -> ParsedTimestamp | None:
     if text[0].isalpha():
         return parse_iso_timestamp(text[4:])
     if len(text) == 8:
-        return make_dateless_timestamp(parse_time_of_day(text[:2], text[3:5], text[6:]))
+        return make_dateless_timestamp(*text.split(":"))
     return parse_iso_timestamp(text) if text[4] == "-" else ParsedTimestamp(float(text), 1e-6)
 
 
@@ -174,7 +165,11 @@ def _parse_rfc_5424(text: str) -> LogRecord | None:
         return None
     host, program = ("" if match[name] == "-" else match[name] for name in ("host", "program"))
     return make_host_record(
-        program, match["text"], parse_iso_timestamp(match["stamp"]), _parse_priority(match["priority"]), host
+        program,
+        match["text"],
+        parse_iso_timestamp(match["timestamp"]),
+        _parse_priority(match["priority"]),
+        host,
     )
 
 
@@ -195,9 +190,7 @@ def _parse_dmesg_dated(text: str) -> LogRecord | None:
         return None
     if match["iso"]:
         return _make_kernel_record(match["iso_text"], parse_iso_timestamp(match["iso"]), "", "", NO_FIELDS)
-    time_of_day_s = parse_time_of_day(match["hour"], match["minute"], match["second"])
-    day = make_yearless_timestamp(match["month"], match["day"].replace(" ", "0"), time_of_day_s)
-    timestamp = day and ParsedTimestamp(move_to_year(day.seconds, int(match["year"])), 1.0, "zone")
+    timestamp = make_zoneless_timestamp(*match.group("year", "month", "day", "hour", "minute", "second"))
     return _make_kernel_record(match["text"], timestamp, "", "", NO_FIELDS) if timestamp else None
 
 
@@ -218,13 +211,8 @@ def _parse_journal_marker(text: str) -> LogRecord | None:
             for name, timestamp in timestamps.items()
             if timestamp and not timestamp.lacks
         }
-        return LogRecord(
-            text.strip("- "),
-            None,
-            "info",
-            "journald",
-            fields={**bounds, "zone": match["end"].rsplit(" ", 1)[-1]},
-        )
+        zone = match["end"].rsplit(" ", 1)[-1]
+        return LogRecord(text.strip("- "), None, "info", "journald", fields={**bounds, "zone": zone})
     if match["again"]:
         boot = {"boot": match["boot"]} if match["boot"] else NO_FIELDS
         return LogRecord("the machine booted", None, "notice", "journald", kind="booted", fields=boot)
@@ -250,7 +238,7 @@ def _parse_verbose_format(text: str) -> LogRecord | None:
     match = _VERBOSE_FORMAT_PATTERN.match(text)
     if match is None:
         return None
-    timestamp = parse_iso_timestamp(match["stamp"][4:])
+    timestamp = parse_iso_timestamp(match["timestamp"][4:])
     item = dict(_VERBOSE_FIELD_PATTERN.findall(match["fields"]))
     return (
         _parse_journal_entry(item)._replace(timestamp=timestamp)
@@ -275,12 +263,7 @@ def _parse_journal_entry(item: Item) -> LogRecord:
         number = _parse_scaled_number(item.get(key), divisor)
         if number is not None:
             fields[name] = number
-    for name, key in (
-        ("boot", "_BOOT_ID"),
-        ("unit", "_SYSTEMD_UNIT"),
-        ("unit", "UNIT"),
-        ("container", "CONTAINER_NAME"),
-    ):
+    for key, name in _JOURNAL_FIELDS.items():
         if item.get(key):
             fields[name] = str(item[key])
     seconds = _parse_scaled_number(item.get("__REALTIME_TIMESTAMP"), 1e6)
@@ -364,16 +347,9 @@ def _parse_scaled_number(value: object, divisor: float) -> float | int | None:
     return int(text) if divisor == 1 else int(text) / divisor
 
 
-_PROGRAMS_WITHOUT_PID = frozenset(DAEMON_CLASSIFIERS) | {
-    "kubelet",
-    "containerd",
-    "dockerd",
-    "etcd",
-    "vault",
-    "rsyslogd",
-    "CRON",
-    "sshd",
-}
+_PROGRAMS_WITHOUT_PID = frozenset(
+    (*DAEMON_CLASSIFIERS, "kubelet", "containerd", "dockerd", "etcd", "vault", "rsyslogd", "CRON", "sshd")
+)
 
 
 # Each parser is listed with the characters that its lines can start with, such as the initials of months.

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from meshlab.incident.parse.parsers.classifier import GENERIC_ERROR_CLASSIFIER
-from meshlab.incident.parse.parsers.interface import Item, LogRecord
+from meshlab.incident.parse.parsers.interface import Item, LogRecord, omit_empty
 from meshlab.incident.parse.parsers.kubernetes.fields import (
     format_subject,
     get_mapping,
@@ -63,37 +63,17 @@ def parse_audit_entry(item: Item) -> LogRecord:
         completed.seconds - received_at.seconds if received_at and completed and verb != "watch" else 0.0
     )
 
-    kind = ""
-    level = "info"
     is_error = code >= 400
     reason = str(response.get("message") or response.get("reason") or "")
     if stage == "RequestReceived":
-        level = "debug"
+        kind, level = "", "debug"
     elif is_error:
         level = "warning" if code != 404 else "info"
-        failure = GENERIC_ERROR_CLASSIFIER.classify(reason)
-        if code == 429:
-            kind = "overload"
-        elif code == 504:
-            kind = "timeout"
-        elif code >= 500:
-            kind = failure.kind
-    elif subresource in ("exec", "attach", "portforward"):
-        kind = "command"
-        level = "notice"
-    elif subresource == "eviction":
-        kind = "evicted"
-        level = "notice"
-    elif verb in ("delete", "deletecollection") and resource not in _ROUTINE_RESOURCES:
-        kind = "deleted"
-        level = "notice"
-    elif (
-        verb in _WRITE_VERBS
-        and resource not in _ROUTINE_RESOURCES
-        and subresource not in _ROUTINE_SUBRESOURCES
-    ):
-        kind = "change"
-        level = "notice"
+        server_failure = GENERIC_ERROR_CLASSIFIER.classify(reason).kind if code >= 500 else ""
+        kind = {429: "overload", 504: "timeout"}.get(code, server_failure)
+    else:
+        kind = _classify_request(verb, resource, subresource)
+        level = "notice" if kind else "info"
 
     singular = resource.removesuffix("s")
     description = f"{singular} {name}" if name else resource or str(item.get("requestURI", ""))
@@ -114,14 +94,19 @@ def parse_audit_entry(item: Item) -> LogRecord:
         "from": source_ips[0] if isinstance(source_ips, list) and source_ips else None,
         "id": item.get("auditID"),
     }
-    fields = {key: value for key, value in candidates.items() if value}
-    return LogRecord(
-        text,
-        completed or received_at,
-        level,
-        "kube-apiserver",
-        format_subject(singular, name),
-        kind,
-        fields,
-        max(duration_s, 0.0),
-    )
+    timestamp, subject = completed or received_at, format_subject(singular, name)
+    fields = omit_empty(candidates)
+    return LogRecord(text, timestamp, level, "kube-apiserver", subject, kind, fields, max(duration_s, 0.0))
+
+
+def _classify_request(verb: str, resource: str, subresource: str) -> str:
+    """Return the event kind of a successful request."""
+    if subresource in ("exec", "attach", "portforward"):
+        return "command"
+    if subresource == "eviction":
+        return "evicted"
+    if resource in _ROUTINE_RESOURCES:
+        return ""
+    if verb in ("delete", "deletecollection"):
+        return "deleted"
+    return "change" if verb in _WRITE_VERBS and subresource not in _ROUTINE_SUBRESOURCES else ""

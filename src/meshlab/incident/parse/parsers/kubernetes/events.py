@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from meshlab.incident.parse.parsers.classifier import GENERIC_ERROR_CLASSIFIER
-from meshlab.incident.parse.parsers.interface import Item, LogRecord
+from meshlab.incident.parse.parsers.interface import NO_FIELDS, Item, LogRecord, omit_empty
 from meshlab.incident.parse.parsers.kubernetes.fields import (
     format_subject,
     get_mapping,
@@ -21,35 +21,24 @@ from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import MAX_DURATION_S, ParsedTimestamp, parse_log_duration
 
 _REASONS_BY_CLASSIFICATION = {
-    (
-        "unhealthy",
-        "warning",
-    ): "Unhealthy ProbeWarning ContainerGCFailed FrequentKubeletRestart FrequentContainerdRestart",
-    (
-        "unhealthy",
-        "error",
-    ): "NodeNotReady KubeletNotReady NodeStatusUnknown NodeStatusNeverUpdated KubeletSetupFailed",
+    ("unhealthy", "warning"): """Unhealthy ProbeWarning ContainerGCFailed FrequentKubeletRestart
+        FrequentContainerdRestart""",
+    ("unhealthy", "error"): """NodeNotReady KubeletNotReady NodeStatusUnknown NodeStatusNeverUpdated
+        KubeletSetupFailed""",
     ("healthy", "notice"): "NodeReady KubeletReady",
     ("crash", "error"): "BackOff CrashLoopBackOff FailedDaemonPod BackoffLimitExceeded KernelOops",
-    (
-        "pending",
-        "error",
-    ): """Failed InspectFailed ErrImageNeverPull FailedCreatePodSandBox FailedMount FailedAttachVolume
-        FailedMapVolume NetworkNotReady FailedScheduling FailedBinding ProvisioningFailed FailedCreate""",
+    ("pending", "error"): """Failed InspectFailed ErrImageNeverPull FailedCreatePodSandBox FailedMount
+        FailedAttachVolume FailedMapVolume NetworkNotReady FailedScheduling FailedBinding ProvisioningFailed
+        FailedCreate""",
     ("oom-kill", "critical"): "OOMKilling SystemOOM OOMKilled",
     ("killed", "warning"): "ExceededGracePeriod",
     ("stopped", "notice"): "Killing Shutdown NodeShutdown ContainerDied",
     ("started", ""): "Started Starting ContainerStarted",
     ("booted", "notice"): "Rebooted",
-    (
-        "evicted",
-        "warning",
-    ): "Evicted TaintManagerEviction Preempting Preempted NodeControllerEviction DeletingAllPods",
-    (
-        "overload",
-        "warning",
-    ): """EvictionThresholdMet NodeHasDiskPressure NodeHasInsufficientMemory NodeHasInsufficientPID
-        NodeUnderMemoryPressure""",
+    ("evicted", "warning"): """Evicted TaintManagerEviction Preempting Preempted NodeControllerEviction
+        DeletingAllPods""",
+    ("overload", "warning"): """EvictionThresholdMet NodeHasDiskPressure NodeHasInsufficientMemory
+        NodeHasInsufficientPID NodeUnderMemoryPressure""",
     ("nospace", "error"): "FreeDiskSpaceFailed ImageGCFailed",
     ("deleted", "warning"): "DeletingNode RemovingNode",
     ("change", ""): """RegisteredNode NodeNotSchedulable NodeSchedulable ScalingReplicaSet SuccessfulCreate
@@ -97,7 +86,7 @@ def make_event_record(
     *,
     warning: bool = False,
     actor: str = "",
-    fields: Mapping[str, Any] | None = None,
+    fields: Mapping[str, Any] = NO_FIELDS,
 ) -> LogRecord:
     """Build the record of an Event, classified by its reason and message. `kind` and `name` identify its object."""
     event_kind, level = CLASSIFICATION_BY_REASON.get(reason, ("", ""))
@@ -106,23 +95,16 @@ def make_event_record(
     elif reason == "Killing" and re.search(r"\bfailed (?:liveness|startup) probe\b", message):
         event_kind = "killed"
         level = "warning"
-    failure_fields = (
-        GENERIC_ERROR_CLASSIFIER.classify(message).fields
-        if event_kind in ("unhealthy", "pending", "nospace", "")
-        else {}
-    )
+    may_quote_error = event_kind in ("unhealthy", "pending", "nospace", "")
+    failure_fields = GENERIC_ERROR_CLASSIFIER.classify(message).fields if may_quote_error else {}
     if event_kind == "pending" and "runtime" in failure_fields:
         event_kind = "unhealthy"
-    if (
-        not name
-        and fields
-        and fields.get("host")
-        and (event_kind in _NODE_KINDS or "runtime" in failure_fields)
-    ):
+    concerns_node = event_kind in _NODE_KINDS or "runtime" in failure_fields
+    if not name and fields.get("host") and concerns_node:
         # The pasted text lacks the object, but older kubectl versions print the reporting host.
         kind = "Node"
         name = str(fields["host"])
-    event_fields = {"reason": reason, "object": kind, "name": name, **failure_fields, **(fields or {})}
+    event_fields = {"reason": reason, "object": kind, "name": name, **failure_fields, **fields}
     if actor:
         event_fields["actor"] = actor
     text = f"{kind.lower()} {name}: ".lstrip(": ") + (
@@ -131,15 +113,8 @@ def make_event_record(
     count = event_fields.get("count")
     if isinstance(count, int) and count > 1:
         text += f" ({count} times)"
-    return LogRecord(
-        text,
-        timestamp,
-        level or ("warning" if warning else "info"),
-        actor,
-        format_subject(kind, name),
-        event_kind,
-        event_fields,
-    )
+    level = level or ("warning" if warning else "info")
+    return LogRecord(text, timestamp, level, actor, format_subject(kind, name), event_kind, event_fields)
 
 
 def parse_event_object(item: Item) -> Iterator[LogRecord]:
@@ -166,16 +141,8 @@ def parse_event_object(item: Item) -> Iterator[LogRecord]:
         or meta.get("creationTimestamp")
     )
     message = str(item.get("message") or item.get("note") or "")
-    fields: dict[str, Any] = {
-        key: value
-        for key, value in {
-            "namespace": object_ref.get("namespace"),
-            "uid": object_ref.get("uid"),
-            "resourceVersion": meta.get("resourceVersion"),
-            "host": source.get("host"),
-        }.items()
-        if value
-    }
+    fields = omit_empty({"namespace": object_ref.get("namespace"), "uid": object_ref.get("uid")})
+    fields |= omit_empty({"resourceVersion": meta.get("resourceVersion"), "host": source.get("host")})
     actor = item.get("reportingComponent") or item.get("reportingController") or source.get("component") or ""
 
     def make_occurrence(timestamp: ParsedTimestamp | None, count: int | None) -> LogRecord:
@@ -220,9 +187,7 @@ def parse_event_line(text: str) -> LogRecord | None:
     if "Normal" not in text and "Warning" not in text:
         return None
     match = _EVENT_ROW_PATTERN.match(text) or _DESCRIBE_ROW.match(text)
-    return (
-        parse_event_row({key: value for key, value in match.groupdict().items() if value}) if match else None
-    )
+    return match and parse_event_row(omit_empty(match.groupdict()))
 
 
 def parse_event_row(cells: Mapping[str, str]) -> LogRecord | None:
@@ -248,12 +213,7 @@ def parse_event_row(cells: Mapping[str, str]) -> LogRecord | None:
     actor, _, host = (cells.get("source") or cells.get("from", "")).partition(", ")
     if host:
         fields["host"] = host
+    warning = cells.get("type") == "Warning"
     return make_event_record(
-        cells["reason"],
-        cells["message"],
-        kind,
-        name,
-        warning=cells.get("type") == "Warning",
-        actor=actor,
-        fields=fields,
+        cells["reason"], cells["message"], kind, name, warning=warning, actor=actor, fields=fields
     )

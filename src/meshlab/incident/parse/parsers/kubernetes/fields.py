@@ -4,14 +4,11 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.base.parsing.coercion import as_mappings
-from meshlab.incident.parse.parsers.interface import as_mapping
+from meshlab.base.parsing.coercion import as_mapping, as_mappings
 from meshlab.incident.parse.timestamps import (
     ParsedTimestamp,
-    make_yearless_timestamp,
-    move_to_year,
+    make_zoneless_timestamp,
     parse_go_timestamp,
-    parse_time_of_day,
     parse_utc_offset,
 )
 
@@ -36,9 +33,9 @@ def parse_kubernetes_time(value: object) -> ParsedTimestamp | None:
     match = _DESCRIBE_TIMESTAMP.match(text)
     if match is None:
         return parse_go_timestamp(text)
-    day = make_yearless_timestamp(match[2], match[1], parse_time_of_day(match[4], match[5], match[6]))
+    local = make_zoneless_timestamp(*match.group(3, 2, 1, 4, 5, 6))
     zone = 0.0 if match[7] == "GMT" else parse_utc_offset(match[7])
-    return day and ParsedTimestamp(move_to_year(day.seconds, int(match[3])) - zone, 1.0)
+    return local and ParsedTimestamp(local.seconds - zone, 1.0)
 
 
 def parse_integer(value: object) -> int | None:

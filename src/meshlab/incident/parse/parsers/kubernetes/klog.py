@@ -22,6 +22,7 @@ from meshlab.incident.parse.parsers.interface import (
     NO_FIELDS,
     Item,
     LogRecord,
+    omit_keys,
     parse_json_object,
 )
 from meshlab.incident.parse.parsers.kubernetes import events
@@ -37,19 +38,18 @@ from meshlab.incident.parse.timestamps import (
     parse_iso_timestamp,
     parse_log_duration,
     parse_slashed_timestamp,
-    parse_time_of_day,
 )
 
 _KLOG_LINE_PATTERN = lazy_regex(r"([IWEF])\d{4} \d\d:\d\d:\d\d\.\d{6} +\d+ ([^\s:\]]+):\d+\] ?(.*)", re.S)
 _KLOG_WITHOUT_TIME = lazy_regex(r"([IWEF])\d{4} ([\w-]+\.go):\d+\] ?(.*)", re.S)
 _ZAP_CONSOLE_PATTERN = lazy_regex(
-    r"(?P<stamp>\d{4}-\d\d-\d\dT\S+|\d\.\d{1,20}e\+09)(?:\t| {4})"
+    r"(?P<timestamp>\d{4}-\d\d-\d\dT\S+|\d\.\d{1,20}e\+09)(?:\t| {4})"
     r"(?P<level>DEBUG|INFO|WARN|ERROR|DPANIC|PANIC|FATAL)(?:\t| {4})(?P<rest>.*)",
     re.S,
 )
 _GO_LOG = lazy_regex(
     r"(?:(?P<level>INFO|WARNING|ERROR|FATAL): )?"
-    r"(?P<stamp>\d{4}/\d\d/\d\d \d\d:\d\d:\d\d(?:\.\d{6})?) (?P<text>.*)",
+    r"(?P<timestamp>\d{4}/\d\d/\d\d \d\d:\d\d:\d\d(?:\.\d{6})?) (?P<text>.*)",
     re.S,
 )
 _GO_LEVEL = lazy_regex(r" ?(DEBUG|DBG|INFO|INF|WARN|WRN|ERROR|ERR|FTL) +(?=\S)")
@@ -61,7 +61,7 @@ _COREDNS_LINE_PATTERN = lazy_regex(
 )
 _DNS_BANNER = lazy_regex(r"CoreDNS-\d[\w.-]*$|linux/\w+, go\d[\w.]*, ?\w*$")
 _GO_TIME = lazy_regex(
-    r"(?P<stamp>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d{1,9})? [+-]\d{4} \w+)(?: m=[+-]\d+\.\d+)?[ :\t]+(?P<text>.*)",
+    r"(?P<timestamp>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d{1,9})? [+-]\d{4} \w+)(?: m=[+-]\d+\.\d+)?[ :\t]+(?P<text>.*)",
     re.S,
 )
 _QUOTED_STRING_PATTERN = lazy_regex(r'"(?>[^"\\]++|\\.)*+"', re.S)
@@ -89,25 +89,18 @@ def parse_text_line(text: str) -> LogRecord | None:
     match = match if timestamp else _KLOG_WITHOUT_TIME.match(text)
     if match is None:
         return None
-    level = match[1]
-    file = match[2]
-    message = match[3]
+    level, file, message = match.groups()
+    program = PROGRAM_BY_SOURCE_FILE.get(file, "")
     fields: Mapping[str, Any] = NO_FIELDS
     if "\n" in message:
-        message, panic = (
-            _STACK_TRACE_START_PATTERN.split(message, 1)[0],
-            _PANIC_MESSAGE_PATTERN.search(message),
-        )
-        if panic:  # a panic was joined to the last log line as a continuation
-            return _make_record(
-                f"panic: {panic[1]}", NO_FIELDS, timestamp, "critical", PROGRAM_BY_SOURCE_FILE.get(file, "")
-            )
+        # A panic was joined to the last log line as a continuation.
+        if panic := _PANIC_MESSAGE_PATTERN.search(message):
+            return _make_record(f"panic: {panic[1]}", NO_FIELDS, timestamp, "critical", program)
+        message = _STACK_TRACE_START_PATTERN.split(message, 1)[0]
     if message[:1] == '"' and (quoted_match := _QUOTED_STRING_PATTERN.match(message)):
         fields = parse_pairs(message, quoted_match.end())
         message = _unquote(quoted_match[0])
-    return _make_record(
-        message, fields, timestamp, normalize_level(level), PROGRAM_BY_SOURCE_FILE.get(file, "")
-    )
+    return _make_record(message, fields, timestamp, normalize_level(level), program)
 
 
 def detect_shape(text: str, reader: str) -> LineShape | None:
@@ -115,9 +108,8 @@ def detect_shape(text: str, reader: str) -> LineShape | None:
     match = _KLOG_LINE_PATTERN.match(text)
     if match is None or "\\u" in text or _EVENT_OR_DURATION.search(text):
         return None
-    if (quoted_match := _QUOTED_STRING_PATTERN.match(match[3])) and not _PLAIN_PAIRS.fullmatch(
-        match[3], quoted_match.end()
-    ):
+    quoted_match = _QUOTED_STRING_PATTERN.match(match[3])
+    if quoted_match and not _PLAIN_PAIRS.fullmatch(match[3], quoted_match.end()):
         return None
     record = parse_text_line(text)
     if not (record and record.text and IDENTITY_FIELDS.isdisjoint(record.fields)):
@@ -134,9 +126,7 @@ def detect_shape(text: str, reader: str) -> LineShape | None:
 
 def _parse_timestamp(text: str) -> ParsedTimestamp | None:
     """Parse the timestamp at the start of a klog line."""
-    return make_yearless_timestamp(
-        text[1:3], text[3:5], parse_time_of_day(text[6:8], text[9:11], text[12:14], text[15:21]), text[15:21]
-    )
+    return make_yearless_timestamp(text[1:3], text[3:5], text[6:8], text[9:11], text[12:14], text[15:21])
 
 
 def parse_console_line(text: str) -> LogRecord | None:
@@ -144,7 +134,7 @@ def parse_console_line(text: str) -> LogRecord | None:
     match = _ZAP_CONSOLE_PATTERN.match(text)
     if match is None:
         return None
-    timestamp = match["stamp"]
+    timestamp = match["timestamp"]
     parsed_time = (
         parse_iso_timestamp(timestamp) if "T" in timestamp else ParsedTimestamp(float(timestamp), 1e-3)
     )
@@ -178,24 +168,16 @@ def parse_coredns_line(text: str) -> LogRecord | None:
     else:
         classification = GENERIC_ERROR_CLASSIFIER.classify(message) if level != "info" else UNCLASSIFIED
     timestamp = parse_slashed_timestamp(raw_time) if raw_time else None
-    return LogRecord(
-        message,
-        timestamp,
-        classification.severity or level,
-        "coredns",
-        "",
-        classification.kind,
-        classification.fields,
-    )
+    return classification.to_record(message, timestamp, level, "coredns")
 
 
 def parse_go_line(text: str) -> LogRecord | None:
     """Parse a line of Go's log package, or one that starts with a Go time. The program is left empty."""
     match = _GO_TIME.match(text)
     if match:
-        return LogRecord(match["text"], parse_iso_timestamp(match["stamp"]), wrapped_line=match["text"])
+        return LogRecord(match["text"], parse_iso_timestamp(match["timestamp"]), wrapped_line=match["text"])
     match = _GO_LOG.match(text)
-    timestamp = match and parse_slashed_timestamp(match["stamp"])
+    timestamp = match and parse_slashed_timestamp(match["timestamp"])
     if match is None or timestamp is None or (not match["level"] and SERVICE_LOG.match(match["text"])):
         return None
     level = match["level"] or ""
@@ -212,7 +194,7 @@ def parse_json_line(item: Item) -> LogRecord:
     parsed_time = parse_iso_timestamp(str(timestamp))
     if isinstance(timestamp, (int, float)) and 0 < timestamp < 1e15:
         parsed_time = ParsedTimestamp(timestamp / 1000 if timestamp > 1e11 else float(timestamp), 1e-6)
-    fields = {key: value for key, value in item.items() if key not in _LOGGER_KEYS}
+    fields = omit_keys(item, *_LOGGER_KEYS)
     file = str(item.get("caller", "")).rsplit("/", 1)[-1].split(":")[0]
     level = "info" if "v" in item else "error"
     return _make_record(str(item["msg"]), fields, parsed_time, level, PROGRAM_BY_SOURCE_FILE.get(file, ""))
@@ -220,9 +202,7 @@ def parse_json_line(item: Item) -> LogRecord:
 
 def parse_controller_item(item: Item) -> LogRecord:
     """Parse the JSON log of a controller that includes a level, such as Karpenter."""
-    fields = {
-        key: value for key, value in item.items() if key not in (*_LOGGER_KEYS, "time", "message", "commit")
-    }
+    fields = omit_keys(item, *_LOGGER_KEYS, "time", "message", "commit")
     level = normalize_level(str(item["level"]), "critical")
     return _make_record(
         str(item["message"]), fields, parse_iso_timestamp(str(item["time"])), level, "controller-runtime"
@@ -249,16 +229,8 @@ def _make_record(
         return LogRecord(full_text, timestamp, level, program, _get_subject(fields), "", fields)
     values = {**fields, **classification.fields}
     duration_s = parse_log_duration(str(values.pop("took", ""))) or 0.0
-    return LogRecord(
-        full_text,
-        timestamp,
-        classification.severity or level,
-        program,
-        _get_subject(values),
-        classification.kind,
-        values,
-        duration_s,
-    )
+    kind, level = classification.kind, classification.severity or level
+    return LogRecord(full_text, timestamp, level, program, _get_subject(values), kind, values, duration_s)
 
 
 def _classify(full_text: str, fields: Mapping[str, Any], level: str) -> MessageClassification:
@@ -273,11 +245,8 @@ def _classify(full_text: str, fields: Mapping[str, Any], level: str) -> MessageC
     if not classification.kind and level not in ("info", "debug"):
         classification = GENERIC_ERROR_CLASSIFIER.classify(full_text)
     elif classification.kind == "lease" and (failure := GENERIC_ERROR_CLASSIFIER.classify(full_text)).kind:
-        failure_fields = {"dialled" if key == "peer" else key: value for key, value in failure.fields.items()}
-        classification = MessageClassification(
-            classification.kind,
-            classification.severity,
-            {**classification.fields, "failure": failure.kind, **failure_fields},
+        classification = classification._replace(
+            fields={**classification.fields, **failure.to_cause_fields()}
         )
     # The process exits after a fatal line.
     if level == "critical" and classification.kind != "lease":
@@ -297,14 +266,8 @@ def _convert_event_fields(
         kind = str(object_ref.get("kind", ""))
         name = str(object_ref.get("name", ""))
     text = str(fields.get("message") or fields.get("note") or message)
-    record = events.make_event_record(
-        str(fields["reason"]),
-        text,
-        kind,
-        name.rsplit("/", 1)[-1],
-        timestamp,
-        warning=fields.get("type") == "Warning",
-    )
+    name, warning = name.rsplit("/", 1)[-1], fields.get("type") == "Warning"
+    record = events.make_event_record(str(fields["reason"]), text, kind, name, timestamp, warning=warning)
     return record._replace(program=program)
 
 

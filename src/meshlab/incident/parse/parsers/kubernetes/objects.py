@@ -103,16 +103,8 @@ def parse_watch_event(change: str, item: Item) -> Iterable[LogRecord] | None:
         return log_records
     kind = str(item.get("kind", ""))
     name = str(get_mapping(item, "metadata").get("name", ""))
-    return (
-        LogRecord(
-            f"{kind.lower()} {name} was deleted",
-            None,
-            "notice",
-            "kubectl",
-            format_subject(kind, name),
-            "deleted",
-        ),
-    )
+    text = f"{kind.lower()} {name} was deleted"
+    return (LogRecord(text, None, "notice", "kubectl", format_subject(kind, name), "deleted"),)
 
 
 def _convert_pod(pod: Record) -> Iterator[LogRecord]:
@@ -143,48 +135,28 @@ def _convert_pod(pod: Record) -> Iterator[LogRecord]:
         text += f": {pod.health.message}"
     yield LogRecord(text, None, get_pod_level(pod), "kubectl", subject, "state", fields)
     for container in (*get_objects(status, "initContainerStatuses"), *containers):
+        container_name = str(container.get("name", ""))
         for state in ("lastState", "state"):
-            yield from _convert_termination(
-                name,
-                subject,
-                str(container.get("name", "")),
-                get_mapping(get_mapping(container, state), "terminated"),
-                fields,
-            )
-        running_state = get_mapping(get_mapping(container, "state"), "running")
-        if running_state.get("startedAt"):
+            if terminated := get_mapping(get_mapping(container, state), "terminated"):
+                yield _convert_termination(name, subject, container_name, terminated, fields)
+        if started_at := get_mapping(get_mapping(container, "state"), "running").get("startedAt"):
+            text = f"pod {name}: container {container_name} started"
             yield LogRecord(
-                f"pod {name}: container {container.get('name', '')} started",
-                parse_kubernetes_time(running_state["startedAt"]),
-                "info",
-                "kubelet",
-                subject,
-                "started",
-                fields,
+                text, parse_kubernetes_time(started_at), "info", "kubelet", subject, "started", fields
             )
     yield from _convert_conditions("Pod", name, status)
     grace_s = parse_integer(meta.get("deletionGracePeriodSeconds")) or 0
-    if deadline := parse_kubernetes_time(
-        meta.get("deletionTimestamp")
-    ):  # this is the end of the grace period
+    # This is the end of the grace period.
+    if deadline := parse_kubernetes_time(meta.get("deletionTimestamp")):
         timestamp = ParsedTimestamp(deadline.seconds - grace_s, deadline.resolution)
-        yield LogRecord(
-            f"pod {name} was to be deleted within {grace_s} s",
-            timestamp,
-            "notice",
-            "kube-apiserver",
-            subject,
-            "deleted",
-            fields,
-        )
+        text = f"pod {name} was to be deleted within {grace_s} s"
+        yield LogRecord(text, timestamp, "notice", "kube-apiserver", subject, "deleted", fields)
 
 
 def _convert_termination(
     pod: str, subject: str, container: str, terminated: Item, fields: Mapping[str, Any]
-) -> Iterator[LogRecord]:
-    """Yield a record for a terminated container, dated at its exit."""
-    if not terminated:
-        return
+) -> LogRecord:
+    """Return the record of a terminated container, dated at its exit."""
     code = parse_integer(terminated.get("exitCode")) or 0
     reason = str(terminated.get("reason") or "")
     kind, level = ("stopped", "notice") if code == 0 else ("crash", "error")
@@ -199,15 +171,8 @@ def _convert_termination(
     started_at = parse_kubernetes_time(terminated.get("startedAt"))
     finished_at = parse_kubernetes_time(terminated.get("finishedAt"))
     runtime = {"ran": finished_at.seconds - started_at.seconds} if started_at and finished_at else {}
-    yield LogRecord(
-        text,
-        finished_at,
-        level,
-        "kubelet",
-        subject,
-        kind,
-        {**fields, "container": container, "code": code, "reason": reason, **runtime},
-    )
+    fields = {**fields, "container": container, "code": code, "reason": reason, **runtime}
+    return LogRecord(text, finished_at, level, "kubelet", subject, kind, fields)
 
 
 def _convert_node(node: Record) -> Iterator[LogRecord]:
@@ -284,15 +249,8 @@ def _convert_generic(kind: str, meta: Item, status: Item) -> Iterator[LogRecord]
     details = [str(phase)] if phase else []
     details += [f"{key} {value}" for key, value in counts.items() if key != "observedGeneration"]
     text = f"{kind.lower()} {name}: {', '.join(details) or 'exists'}"
-    yield LogRecord(
-        text,
-        None,
-        "info",
-        "kubectl",
-        format_subject(kind, name),
-        "state",
-        _make_fields(meta, **{**counts, "phase": phase}),
-    )
+    fields = _make_fields(meta, **{**counts, "phase": phase})
+    yield LogRecord(text, None, "info", "kubectl", format_subject(kind, name), "state", fields)
     yield from _convert_conditions(kind, name, status)
 
 
@@ -316,25 +274,14 @@ def _convert_conditions(kind: str, name: str, status: Item) -> Iterator[LogRecor
         record = events.make_event_record(
             reason, message or reason, kind, name, timestamp, warning=not healthy
         )
-        classification = (
-            MESSAGE_CLASSIFIER.classify(message)
-            if condition_type == "Ready" and not healthy
-            else UNCLASSIFIED
-        )
-        if healthy:
-            event_kind = "healthy"
-        else:
-            event_kind = classification.kind or ("overload" if "Pressure" in condition_type else "unhealthy")
+        is_unready = condition_type == "Ready" and not healthy
+        classification = MESSAGE_CLASSIFIER.classify(message) if is_unready else UNCLASSIFIED
+        failure = classification.kind or ("overload" if "Pressure" in condition_type else "unhealthy")
+        event_kind, level = ("healthy", "notice") if healthy else (failure, "error")
         fields = {**record.fields, **classification.fields, "condition": condition_type, "state": state}
         subject = f"{kind.lower()} {name}".strip()
         text = f"{subject}: {condition_type} became {state}: {message or reason}".rstrip(": ")
-        yield record._replace(
-            text=text,
-            kind=event_kind,
-            level="notice" if healthy else "error",
-            fields=fields,
-            program="kubectl",
-        )
+        yield record._replace(text=text, kind=event_kind, level=level, fields=fields, program="kubectl")
 
 
 def parse_condition_line(text: str) -> LogRecord | None:

@@ -9,7 +9,7 @@ from typing import Any
 from meshlab.importers.snapshot import Record
 from meshlab.importers.snapshot.files.tables import row_record
 from meshlab.incident.parse.parsers.classifier import GENERIC_ERROR_CLASSIFIER, UNCLASSIFIED
-from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.parsers.interface import LogRecord, omit_empty
 from meshlab.incident.parse.parsers.kubernetes.fields import format_subject, parse_integer
 from meshlab.incident.parse.parsers.kubernetes.objects import get_node_role, get_pod_level
 from meshlab.incident.parse.parsers.state import with_state
@@ -97,15 +97,8 @@ def _parse_pod_row(pod: Record, cells: Mapping[str, str], fields: dict[str, Any]
             "count": fields.get("restarts", 1),
         }
     text = f"pod {pod.name}: {status}, {ready} of {containers} ready, {cells['restarts']} restarts"
-    return LogRecord(
-        text,
-        None,
-        get_pod_level(pod) if kind == "state" else "error",
-        "kubectl",
-        format_subject("Pod", pod.name),
-        kind,
-        fields,
-    )
+    level = get_pod_level(pod) if kind == "state" else "error"
+    return LogRecord(text, None, level, "kubectl", format_subject("Pod", pod.name), kind, fields)
 
 
 def _parse_component_row(name: str, cells: Mapping[str, str]) -> LogRecord:
@@ -114,15 +107,8 @@ def _parse_component_row(name: str, cells: Mapping[str, str]) -> LogRecord:
     kind, level = ("healthy", "info") if healthy else ("unhealthy", "error")
     failure = GENERIC_ERROR_CLASSIFIER.classify(cells["message"]) if not healthy else UNCLASSIFIED
     failure_fields = {**failure.fields, "failure": failure.kind} if failure.kind else {}
-    return LogRecord(
-        f"{name}: {_format_cells(cells)}",
-        None,
-        level,
-        "kubectl",
-        "",
-        kind,
-        {**cells, "ready": healthy, **failure_fields},
-    )
+    fields = {**cells, "ready": healthy, **failure_fields}
+    return LogRecord(f"{name}: {_format_cells(cells)}", None, level, "kubectl", "", kind, fields)
 
 
 def parse_health_check(text: str) -> LogRecord | None:
@@ -140,21 +126,11 @@ def parse_kubectl_message(text: str) -> LogRecord | None:
     if text[-1:] in (":", ">") and _SECTION_HEADING_PATTERN.match(text):
         return LogRecord(text, None, "info", "kubectl")
     if text.endswith((" check passed", " check failed")) and text[:6] in ("health", "readyz", "livez "):
-        healthy = text.endswith("passed")
-        return LogRecord(
-            text,
-            None,
-            "info" if healthy else "error",
-            "kube-apiserver",
-            "",
-            "healthy" if healthy else "unhealthy",
-        )
+        kind, level = ("healthy", "info") if text.endswith("passed") else ("unhealthy", "error")
+        return LogRecord(text, None, level, "kube-apiserver", "", kind)
     if first_character in "ETUNeWF" and (match := _ERROR_OR_WARNING.match(text)):
         classification = GENERIC_ERROR_CLASSIFIER.classify(text)
-        fields = {
-            **classification.fields,
-            **{key: value for key, value in match.groupdict().items() if value},
-        }
+        fields = {**classification.fields, **omit_empty(match.groupdict())}
         kind, subject = (
             ("pending", format_subject("Pod", match["pod"])) if match["pod"] else (classification.kind, "")
         )
@@ -165,27 +141,14 @@ def parse_kubectl_message(text: str) -> LogRecord | None:
     if not first_character.islower() or (match := _CONFIRMATION.match(text)) is None:
         return None
     if match["evicted"]:
-        return LogRecord(
-            text,
-            None,
-            "notice",
-            "kubectl",
-            format_subject("Pod", match["evicted"].rsplit("/", 1)[-1]),
-            "evicted",
-        )
+        subject = format_subject("Pod", match["evicted"].rsplit("/", 1)[-1])
+        return LogRecord(text, None, "notice", "kubectl", subject, "evicted")
     kind = match["kind"] or match["kind2"]
     name = match["name"] or match["name2"]
     action = match["did"]
     event_kind = "" if action in ("unchanged", "condition met") else _KIND_BY_ACTION.get(action, "change")
-    return LogRecord(
-        text,
-        None,
-        "notice" if event_kind else "info",
-        "kubectl",
-        format_subject(kind, name),
-        event_kind,
-        {"did": action},
-    )
+    level = "notice" if event_kind else "info"
+    return LogRecord(text, None, level, "kubectl", format_subject(kind, name), event_kind, {"did": action})
 
 
 def _format_cells(cells: Mapping[str, str]) -> str:

@@ -72,15 +72,8 @@ def make_machine_event(
     timestamp = ParsedTimestamp(float(second), 1.0) if second is not None else None
     fields = {"event": name, "event_id": event_id, "actor": actor, **classification.fields}
     actor_suffix = f", asked for by {actor}" if actor else ""
-    return LogRecord(
-        _describe_event(name, data, fields) + actor_suffix,
-        timestamp,
-        classification.severity,
-        "talos",
-        machine,
-        classification.kind,
-        fields,
-    )
+    text = _describe_event(name, data, fields) + actor_suffix
+    return LogRecord(text, timestamp, classification.severity, "talos", machine, classification.kind, fields)
 
 
 def _describe_event(name: str, data: Mapping[str, Any], fields: Mapping[str, Any]) -> str:
@@ -93,18 +86,11 @@ def _describe_event(name: str, data: Mapping[str, Any], fields: Mapping[str, Any
 
 def _classify_event(name: str, data: Mapping[str, Any]) -> MessageClassification:
     if name == "ServiceState":
-        return classify_service_state(
-            str(data.get("service", "")),
-            str(data.get("action", "")).title(),
-            str(data.get("message", "")),
-        )
+        state = str(data.get("action", "")).title()
+        return classify_service_state(str(data.get("service", "")), state, str(data.get("message", "")))
     if name == "Sequence":
-        error = data.get("error")
-        return classify_sequence(
-            str(data.get("sequence", "")),
-            str(data.get("action", "NOOP")),
-            format_plain(error) if error else "",
-        )
+        error = format_plain(data.get("error") or "")
+        return classify_sequence(str(data.get("sequence", "")), str(data.get("action", "NOOP")), error)
     if name == "MachineStatus":
         status = data.get("status")
         ready = status.get("ready", False) if isinstance(status, Mapping) else True

@@ -8,9 +8,10 @@ secrets.
 from collections.abc import Mapping
 from typing import Any
 
+from meshlab.base.parsing.coercion import as_mapping
 from meshlab.importers.snapshot.files.talos import OMNI_STAGES, resource_record
 from meshlab.incident.parse.parsers.etcd import normalize_member_id
-from meshlab.incident.parse.parsers.interface import Item, LogRecord, as_mapping, normalize_keys
+from meshlab.incident.parse.parsers.interface import Item, LogRecord, normalize_keys, omit_keys
 from meshlab.incident.parse.parsers.sidero.machine import format_plain
 from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_go_timestamp, parse_signed_duration
@@ -111,11 +112,10 @@ def parse_resource(item: Item, domain: str) -> LogRecord | None:
     name = singularize(kind.split(".")[0])
     resource_id = str(metadata.get("id", ""))
     node = str(item.get("node") or labels.get(_HOSTNAME_LABEL) or "")
-    changed_at = parse_go_timestamp(str(metadata.get("updated") or "")) or parse_go_timestamp(
-        str(metadata.get("created") or "")
-    )
+    created_at = parse_go_timestamp(str(metadata.get("created") or ""))
+    changed_at = parse_go_timestamp(str(metadata.get("updated") or "")) or created_at
     extra_fields: dict[str, Any] = {"cluster": labels[_CLUSTER_LABEL]} if labels.get(_CLUSTER_LABEL) else {}
-    if created_at := parse_go_timestamp(str(metadata.get("created") or "")):
+    if created_at:
         extra_fields["created"] = created_at.seconds
     if item.get("event"):
         extra_fields["event"] = str(item["event"])
@@ -127,7 +127,7 @@ def parse_resource(item: Item, domain: str) -> LogRecord | None:
 
 def parse_resource_row(cells: Mapping[str, str], program: str) -> LogRecord:
     """Parse a row of ``get``: namespace, type, ID and version, then type-specific columns."""
-    specific_cells = {key: value for key, value in cells.items() if key not in _COMMON_COLUMNS}
+    specific_cells = omit_keys(cells, "node", "*", "namespace", "type", "id", "version")
     spec = {
         _FIELD_BY_HEADING.get(key, key): _parse_cell(value)
         for key, value in normalize_keys(specific_cells).items()
@@ -138,9 +138,6 @@ def parse_resource_row(cells: Mapping[str, str], program: str) -> LogRecord:
     return _make_resource_log_record(
         program, singularize(cells["type"]), cells["id"], node, spec, None, extra_fields
     )
-
-
-_COMMON_COLUMNS = ("node", "*", "namespace", "type", "id", "version")
 
 
 def _make_resource_log_record(
@@ -242,15 +239,8 @@ def _make_adjtime_record(
         f"{key} {fields[key]:g} s" for key in ("offset", "maxerror", "esterror") if key in fields
     )
     level = "warning" if synced is False else "info"
-    return LogRecord(
-        f"the clock is {'not ' * (synced is False)}synchronised: {details}",
-        changed_at,
-        level,
-        "talos",
-        node,
-        "clock",
-        fields,
-    )
+    text = f"the clock is {'not ' * (synced is False)}synchronised: {details}"
+    return LogRecord(text, changed_at, level, "talos", node, "clock", fields)
 
 
 def singularize(kind: str) -> str:

@@ -6,7 +6,7 @@ from typing import Any
 
 from meshlab.importers.snapshot.files.talos import service_record
 from meshlab.incident.parse.parsers.etcd import normalize_member_id
-from meshlab.incident.parse.parsers.interface import Item, LogRecord
+from meshlab.incident.parse.parsers.interface import Item, LogRecord, omit_keys
 from meshlab.incident.parse.parsers.sidero.machine import (
     LEARNER_ERROR,
     classify_service_state,
@@ -62,17 +62,9 @@ def parse_service_details(item: Item) -> Iterator[LogRecord]:
         match = _SERVICE_EVENT.match(line)
         if match:
             message = _AGE_SUFFIX_PATTERN.sub("", match[2]).rstrip()
-            classification = classify_service_state(name, match[1], message)
-            fields = {**classification.fields, "ago": _parse_age(line)}
-            yield LogRecord(
-                f"{name} is {match[1]}: {match[2]}",
-                None,
-                classification.severity,
-                "talos",
-                node,
-                classification.kind,
-                fields,
-            )
+            kind, level, fields = classify_service_state(name, match[1], message)
+            text = f"{name} is {match[1]}: {match[2]}"
+            yield LogRecord(text, None, level, "talos", node, kind, {**fields, "ago": _parse_age(line)})
 
 
 def _parse_service_row(cells: Mapping[str, str]) -> LogRecord:
@@ -112,15 +104,8 @@ def _parse_time_row(cells: Mapping[str, str]) -> LogRecord | None:
     }
     direction = "ahead of" if offset_s > 0 else "behind"
     text = f"the clock is {abs(offset_s):.6g} s {direction} {server or 'the time server'}"
-    return LogRecord(
-        text,
-        node_time,
-        "warning" if abs(offset_s) >= 1 else "info",
-        "talos",
-        cells.get("node", ""),
-        "clock",
-        fields,
-    )
+    level = "warning" if abs(offset_s) >= 1 else "info"
+    return LogRecord(text, node_time, level, "talos", cells.get("node", ""), "clock", fields)
 
 
 def _parse_event_row(cells: Mapping[str, str]) -> LogRecord:
@@ -160,7 +145,7 @@ def _parse_alarm_row(cells: Mapping[str, str]) -> LogRecord:
 
 
 def _make_state_record(row_type: str, cells: Mapping[str, str]) -> LogRecord:
-    details = format_plain({key: value for key, value in cells.items() if key != "node"})
+    details = format_plain(omit_keys(cells, "node"))
     return LogRecord(
         f"{row_type}: {details}", None, "info", "talos", cells.get("node", ""), "state", dict(cells)
     )
