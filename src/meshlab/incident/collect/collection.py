@@ -159,9 +159,7 @@ class _CollectionRun:
             description = f"{'the rest' if response.chunks else 'all'} of {source.name}"
             self.results.append(FetchResult(source.name, description, "", outcome, why=reason))
         with ThreadPoolExecutor(MAX_REQUESTS_PER_SOURCE) as pool:
-            results = list(
-                pool.map(lambda artifact: self._fetch_and_save(source.name, artifact), response.chunks)
-            )
+            results = list(pool.map(partial(self._fetch_and_save, source.name), response.chunks))
         self.results.extend(results)
         self._background.run(partial(_close_source, source), CLOSE_TIMEOUT_S)
 
@@ -180,11 +178,8 @@ class _CollectionRun:
                 with path.open("wb") as file:
                     # Truncation may have removed the start of a secret, leaving the rest undetectable.
                     skip_bytes = MAX_SECRET_BYTES if response.truncated else 0
-                    size = sum(
-                        map(
-                            file.write, _skip_prefix(skip_bytes, mask_secrets(response.chunks, masked_counts))
-                        )
-                    )
+                    masked_chunks = mask_secrets(response.chunks, masked_counts)
+                    size = sum(map(file.write, _skip_prefix(skip_bytes, masked_chunks)))
             except Exception as error:  # for example, malformed data
                 with suppress(OSError):
                     path.unlink()
@@ -209,17 +204,12 @@ class _CollectionRun:
             return response, FetchOutcome.GOT if has_data else FetchOutcome.EMPTY, _format_error(error)
         if error is None and self._background.stopped:
             return response, FetchOutcome.CUT_SHORT, "interrupted"
-        reason = (
-            _format_error(error)
-            or f"no {'more' if has_data else 'answer'} within {humanize_duration(timeout_s)}"
-        )
+        missing = "more" if has_data else "answer"
+        reason = _format_error(error) or f"no {missing} within {humanize_duration(timeout_s)}"
         if has_data:
             return response, FetchOutcome.CUT_SHORT, reason
-        return (
-            response,
-            FetchOutcome.SILENT if error is None or _is_unreachable(error) else FetchOutcome.REFUSED,
-            reason,
-        )
+        is_unreachable = error is None or _is_unreachable(error)
+        return response, FetchOutcome.SILENT if is_unreachable else FetchOutcome.REFUSED, reason
 
 
 def _skip_prefix(skip_bytes: int, chunks: Iterable[bytes]) -> Iterator[bytes]:

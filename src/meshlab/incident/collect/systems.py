@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
     from meshlab.live.talos.client import TalosClient
     from meshlab.live.talos.pki import CertificateAndKey
+    from meshlab.live.talos.talosconfig import Talosconfig
     from meshlab.prometheus.client import Prometheus
 
 CALL_TIMEOUT_S, RETRY_TIMEOUT_S = 8.0, 5.0
@@ -59,19 +60,17 @@ def open_live_sources(
 
         get_connections = _memoize(connect)
 
+        def connect_talos(machine: str, config: Talosconfig | None) -> TalosClient:
+            address = topology.machine(machine).address
+            return get_connections().reach.talos(address, config, timeout_s=CALL_TIMEOUT_S)
+
         def create_talos_client(machine: str) -> TalosClient:
-            connections = get_connections()
-            config = load_talosconfig(topology, connections.secret_store)
-            return connections.reach.talos(
-                topology.machine(machine).address, config, timeout_s=CALL_TIMEOUT_S
-            )
+            return connect_talos(machine, load_talosconfig(topology, get_connections().secret_store))
 
         def create_maintenance_client(machine: str) -> TalosClient:
             if get_connections().through_omni:
                 raise CheckFailed("machines are reached only through Omni")
-            return get_connections().reach.talos(
-                topology.machine(machine).address, None, timeout_s=CALL_TIMEOUT_S
-            )
+            return connect_talos(machine, None)
 
         def create_api_client() -> ApiProbeClient:
             connections = get_connections()

@@ -74,7 +74,7 @@ class IngestResult:
     assumed_zones
         The timestamp streams whose time zone is a guess.
     zones, zone_warnings
-        The zones that the user gave, and what is doubtful about them.
+        The zones that the user gave, and the warnings about them.
     input_count, skipped_inputs
         How many of the inputs are stored, and why others are not. Earlier evidence does not count.
     """

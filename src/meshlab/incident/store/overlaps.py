@@ -26,7 +26,7 @@ _TIME_PATTERN = re.compile(rb"\d\d:\d\d:\d\d|\b1\d{9}")
 _MIN_DISTINCT_LINES = 3
 """Files with different names must share this many lines. A rotated log can end with the next one's first line."""
 _MAX_COMPARED_FILES = 10
-"""Each pair of files takes a search. Among more files of one origin, only namesakes are compared."""
+"""Each pair of files takes a search. Among more files of one origin, only those with the same name are compared."""
 _MAX_STARTS = 100
 _MAX_LINE_BYTES = 1 << 20
 _SAMPLE_LINES = 50

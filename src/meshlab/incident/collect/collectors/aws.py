@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
-from meshlab.incident.collect.collectors.formats import format_json_line
+from meshlab.incident.collect.collectors.formats import fetch_json_lines, format_json_line
 from meshlab.incident.collect.collectors.interface import Artifact, ArtifactSource, LiveSources
 
 if TYPE_CHECKING:
@@ -29,20 +29,20 @@ def _list_artifacts(sources: LiveSources, create_session: Callable[[], AwsSessio
     session.identity()  # a connectivity check that needs no permissions
     since = datetime.fromtimestamp(sources.since, UTC)
     until = datetime.fromtimestamp(sources.until, UTC)
-    changes = partial(_fetch_json_lines, lambda: trail.iter_write_events(session, since, until))
+    changes = partial(fetch_json_lines, lambda: trail.iter_write_events(session, since, until))
     yield Artifact("changes in the account", "aws/cloudtrail.json", changes)
-    activities = partial(_fetch_json_lines, lambda: trail.iter_scaling_activities(session, since))
+    activities = partial(fetch_json_lines, lambda: trail.iter_scaling_activities(session, since))
     yield Artifact("Auto Scaling activities", "aws/scaling-activities.json", activities)
 
     addresses = [machine.address for machine in topology.machines]
     vpc_ids = [site.vpc_id for site in topology.sites if site.vpc_id]
     reservations = trail.find_reservations(session, addresses, {"meshlab:cluster": topology.name}, vpc_ids)
-    yield Artifact("instances", "aws/instances.json", partial(_fetch_json_lines, lambda: reservations))
+    yield Artifact("instances", "aws/instances.json", partial(fetch_json_lines, lambda: reservations))
     ids = sorted(
         instance["InstanceId"] for reservation in reservations for instance in reservation["Instances"]
     )
     if ids:
-        checks = partial(_fetch_json_lines, lambda: trail.list_instance_statuses(session, ids))
+        checks = partial(fetch_json_lines, lambda: trail.list_instance_statuses(session, ids))
         yield Artifact("status checks of the instances", "aws/instance-status.json", checks)
 
     def fetch_console(instance: str) -> Iterator[bytes]:
@@ -54,7 +54,3 @@ def _list_artifacts(sources: LiveSources, create_session: Callable[[], AwsSessio
         yield Artifact(
             f"the console of {instance}", f"aws/console-{instance}.json", partial(fetch_console, instance)
         )
-
-
-def _fetch_json_lines(rows: Callable[[], Iterable[dict[str, object]]]) -> Iterator[bytes]:
-    return map(format_json_line, rows())

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
@@ -14,6 +14,11 @@ if TYPE_CHECKING:
 def format_json_line(item: Mapping[str, Any]) -> bytes:
     """Encode an object as one line of JSON, so that a truncated file remains readable."""
     return json.dumps(item, default=_to_json_string, ensure_ascii=False).encode("utf-8", "replace") + b"\n"
+
+
+def fetch_json_lines(list_items: Callable[[], Iterable[Mapping[str, Any]]]) -> Iterator[bytes]:
+    """Request a list, and yield each of its objects as a line."""
+    return map(format_json_line, list_items())
 
 
 def _to_json_string(value: Any) -> str:

@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
-from meshlab.incident.collect.collectors.formats import format_json_line
+from meshlab.incident.collect.collectors.formats import fetch_json_lines
 from meshlab.incident.collect.collectors.interface import (
     Artifact,
     ArtifactNotFoundError,
@@ -39,19 +39,14 @@ def _list_artifacts(sources: LiveSources) -> Iterator[Artifact]:
     api_client = sources.api_client()
     api_client.request("GET", "/version")  # finds a responsive endpoint, which later requests try first
     for name, path in LIST_PATHS.items():
-        yield Artifact(
-            f"{name} of Kubernetes", f"kubernetes-{name}.json", partial(_fetch_list, api_client, path)
-        )
+        objects = partial(list_objects, api_client, path)
+        yield Artifact(f"{name} of Kubernetes", f"kubernetes-{name}.json", partial(fetch_json_lines, objects))
     for machine in sources.topology.control_plane:
         yield Artifact(
             f"metrics of the API server on {machine.name}",
             f"metrics/kube-apiserver-{machine.name}.txt",
             partial(_fetch_metrics, api_client, machine.name),
         )
-
-
-def _fetch_list(api_client: ApiProbeClient, path: str) -> Iterator[bytes]:
-    return map(format_json_line, list_objects(api_client, path))
 
 
 def _fetch_metrics(api_client: ApiProbeClient, machine: str) -> Iterator[bytes]:

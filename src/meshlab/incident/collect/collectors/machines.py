@@ -91,10 +91,8 @@ def _list_artifacts(clients: TalosClientPool, machine: Machine, sources: LiveSou
     name = machine.name
     folder = get_machine_folder(machine)
 
-    def build_artifact(
-        description: str, file: str, request: Callable[[TalosClient], Iterable[bytes]]
-    ) -> Artifact:
-        return Artifact(description, file, partial(clients.stream, request))
+    def build(description: str, file: str, fetch: Callable[..., Iterable[bytes]], **options: str) -> Artifact:
+        return Artifact(description, file, partial(clients.stream, partial(fetch, **options)))
 
     try:
         logs = _list_log_names(clients)
@@ -107,27 +105,20 @@ def _list_artifacts(clients: TalosClientPool, machine: Machine, sources: LiveSou
                     f"the stage of {name}", f"{folder}/resources/MachineStatuses.yaml", lambda: status
                 )
         raise
-    yield build_artifact(
-        f"the kernel log of {name}", f"{folder}/dmesg.log", lambda client: client.read_dmesg()
-    )
-    yield build_artifact(f"events of {name}", f"machined-{name}.json", _fetch_events)
+    yield build(f"the kernel log of {name}", f"{folder}/dmesg.log", lambda client: client.read_dmesg())
+    yield build(f"events of {name}", f"machined-{name}.json", _fetch_events)
     for log in logs:
         file = f"etcd-{name}.log" if log == "etcd" else f"{folder}/service-logs/{log}.log"
-        yield build_artifact(f"{log}'s log on {name}", file, partial(_fetch_log, log=log))
-    yield build_artifact(f"the clock of {name}", f"clocks/talos-{name}.txt", partial(_fetch_time, name=name))
+        yield build(f"{log}'s log on {name}", file, _fetch_log, log=log)
+    yield build(f"the clock of {name}", f"clocks/talos-{name}.txt", _fetch_time, name=name)
     if machine.role == "control-plane":
-        for description, fetch in (
-            ("members", _fetch_etcd_members),
-            ("status", _fetch_etcd_status),
-            ("alarms", _fetch_etcd_alarms),
-        ):
-            yield build_artifact(
-                f"etcd's {description} by {name}", f"{description}/etcd-{name}.txt", partial(fetch, name=name)
-            )
+        yield build(f"etcd's members by {name}", f"members/etcd-{name}.txt", _fetch_etcd_members, name=name)
+        yield build(f"etcd's status by {name}", f"status/etcd-{name}.txt", _fetch_etcd_status, name=name)
+        yield build(f"etcd's alarms by {name}", f"alarms/etcd-{name}.txt", _fetch_etcd_alarms, name=name)
     for kind, namespace in clients.stream(_list_resource_types):
         plural = kind.split(".")[0]
-        fetch = partial(_fetch_resources, name=name, kind=kind, namespace=namespace)
-        yield build_artifact(f"{plural} of {name}", f"{folder}/resources/{plural}.yaml", fetch)
+        file = f"{folder}/resources/{plural}.yaml"
+        yield build(f"{plural} of {name}", file, _fetch_resources, name=name, kind=kind, namespace=namespace)
 
 
 def _list_log_names(clients: TalosClientPool) -> list[str]:

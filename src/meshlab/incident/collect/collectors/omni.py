@@ -38,18 +38,12 @@ def _list_artifacts(
     with create_client() as client:
         machines = _filter_by_cluster(cluster, client.machines())
     for kind in (types.CLUSTER_STATUS, types.CLUSTER_MACHINE_STATUS, types.MACHINE_STATUS):
-        yield Artifact(
-            f"{kind.plural} of Omni",
-            f"omni/resources/{kind.name}.yaml",
-            partial(_fetch_resources, create_client, kind, cluster),
-        )
+        fetch = partial(_fetch_resources, create_client, kind, cluster)
+        yield Artifact(f"{kind.plural} of Omni", f"omni/resources/{kind.name}.yaml", fetch)
     yield Artifact("Omni's audit log", "omni/audit-log.json", partial(_fetch_audit_log, create_client, since))
     for machine in machines:
-        yield Artifact(
-            f"Omni's logs for {machine.id}",
-            f"omni/machine-logs/{machine.id}.log",
-            partial(_fetch_machine_log, create_client, machine.id),
-        )
+        fetch = partial(_fetch_machine_log, create_client, machine.id)
+        yield Artifact(f"Omni's logs for {machine.id}", f"omni/machine-logs/{machine.id}.log", fetch)
 
 
 def _fetch_resources(

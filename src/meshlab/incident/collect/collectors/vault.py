@@ -40,11 +40,8 @@ def _list_artifacts(sources: LiveSources, pod: str) -> Iterator[Artifact]:
         sources.api_client(), manifests.NAMESPACE, pod, manifests.PORT, "https", timeout_s=REQUEST_TIMEOUT_S
     )
     for label, path in PUBLIC_PATHS.items():
-        yield Artifact(
-            f"{label} of {pod}",
-            f"{label}/{pod}.txt",
-            partial(_fetch_and_format, pod, partial(_read_public, proxy, path)),
-        )
+        fetch = partial(_read_public, proxy, path)
+        yield Artifact(f"{label} of {pod}", f"{label}/{pod}.txt", partial(_fetch_and_format, pod, fetch))
     # The API server's proxy could read the token, so these requests use end-to-end TLS to Vault.
     if (read_as_root := sources.vault()) is not None:
         for label, path in AUTHENTICATED_PATHS.items():

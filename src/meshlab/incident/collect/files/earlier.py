@@ -19,7 +19,7 @@ from meshlab.incident.collect.files.source import EvidenceFile, UnreadFile
 from meshlab.incident.collect.files.store import INDEX_FILE, SOURCES, hash_file
 from meshlab.model import InputError
 
-_NAMESAKE_PATTERN = re.compile(r"(?:^|(?<=/))~\d+/")
+_NUMBERED_FOLDER_PATTERN = re.compile(r"(?:^|(?<=/))~\d+/")
 """The folder of a file whose name an earlier one has taken. A numbered file name would lose its suffix."""
 _UNLISTED_REASON = (
     f"is in {SOURCES}/, but not listed in {INDEX_FILE}: move it out of the folder and ingest it"
@@ -39,7 +39,7 @@ class EarlierEvidence:
         self._notes: list[UnreadFile] = []
         self._unlisted: dict[str, Path] = {}
         self._names = FileNameAllocator()
-        self._namesakes: dict[str, list[EvidenceFile]] = defaultdict(list)
+        self._copies_by_input_name: dict[str, list[EvidenceFile]] = defaultdict(list)
         if stage is not None:
             self._load(stage)
 
@@ -56,7 +56,7 @@ class EarlierEvidence:
             del self._unlisted[source.name]
             copy = self._stage_copy(stage, source)
             self.copies[copy.name] = copy
-            self._namesakes[get_input_name(copy.name)].append(copy)
+            self._copies_by_input_name[get_input_name(copy.name)].append(copy)
 
     def _stage_copy(self, stage: Stage, source: EvidenceFile) -> EvidenceFile:
         name = f"{SOURCES}/{source.name}"
@@ -87,7 +87,7 @@ class EarlierEvidence:
 
         That is a log which has grown since, or a copy in which an earlier release masked other parts.
         """
-        for old in self._namesakes[new.name]:
+        for old in self._copies_by_input_name[new.name]:
             if new.digest in (old.digest, old.unedited_digest):
                 return None
             # An edit may have removed lines.
@@ -97,10 +97,8 @@ class EarlierEvidence:
 
     def contains(self, new: EvidenceFile) -> bool:
         """Return whether the copy of a file of the same name has, or had before an edit, all of a new file."""
-        namesakes = self._namesakes[new.name]
-        return any(
-            new.digest in (old.digest, old.unedited_digest) or _is_part_of(new, old) for old in namesakes
-        )
+        copies = self._copies_by_input_name[new.name]
+        return any(new.digest in (old.digest, old.unedited_digest) or _is_part_of(new, old) for old in copies)
 
     def choose_name(self, new: EvidenceFile) -> str:
         """Return the name under which a new file replaces no other."""
@@ -124,7 +122,7 @@ class EarlierEvidence:
 
 def get_input_name(name: str) -> str:
     """Return the name that a stored file had among its inputs."""
-    return _NAMESAKE_PATTERN.sub("", name)
+    return _NUMBERED_FOLDER_PATTERN.sub("", name)
 
 
 def read_index(folder: Path) -> tuple[Sequence[EvidenceFile], list[UnreadFile]]:

@@ -69,8 +69,17 @@ def open_evidence(
         The disk has too little space.
     """
     folder.mkdir(parents=True, exist_ok=True)
+    requested = limits.with_env_overrides()
+    limits = replace(
+        limits,
+        size=max(limits.size, requested.size),
+        values=max(limits.values, requested.values),
+        time=max(limits.time, requested.time),
+    )
     inputs = [Path(path) for path in paths]
-    return EvidenceImporter(inputs, folder, limits, divert=divert, destination=destination, earlier=earlier)
+    return EvidenceImporter(
+        inputs, folder, limits, divert, destination or folder, earlier or EarlierEvidence()
+    )
 
 
 class EvidenceImporter:
@@ -85,23 +94,16 @@ class EvidenceImporter:
         paths: list[Path],
         folder: Path,
         limits: Limits,
-        *,
-        divert: Divert | None = None,
-        destination: Path | None = None,
-        earlier: EarlierEvidence | None = None,
+        divert: Divert | None,
+        destination: Path,
+        earlier: EarlierEvidence,
     ) -> None:
-        requested = limits.with_env_overrides()
-        self._limits = replace(
-            limits,
-            size=max(limits.size, requested.size),
-            values=max(limits.values, requested.values),
-            time=max(limits.time, requested.time),
-        )
+        self._limits = limits
         self._paths = paths
         self._divert = divert
         self._store = EvidenceFileStore(folder, self._limits)
-        self._destination = destination or folder
-        self._earlier = earlier or EarlierEvidence()
+        self._destination = destination
+        self._earlier = earlier
         self._copies = dict(self._earlier.copies)
         # The copies with each SHA-256 digest, and whether a tool generated their paths.
         self._sources_by_digest: dict[str, list[tuple[EvidenceFile, bool]]] = {}

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -57,37 +58,31 @@ def walk_input(path: Path, output_folder: Path) -> Iterator[InputFile]:
 def _walk_folder(path: Path, output_folder: Path) -> Iterator[InputFile]:
     real_root = Path(os.path.realpath(path))
     output_folder = Path(os.path.realpath(output_folder))
+    build_file = partial(_build_input_file, path, real_root)
     folders = [path]
     while folders:
         folder = folders.pop()
-        if (
-            folder != path
-            and folder.name == output_folder.name
-            and Path(os.path.realpath(folder)) == output_folder
-        ):
+        may_be_output = folder != path and folder.name == output_folder.name
+        if may_be_output and Path(os.path.realpath(folder)) == output_folder:
             continue
         try:
             entries = sorted(os.scandir(folder), key=lambda entry: entry.name)
         except OSError as error:
-            yield _build_input_file(
-                folder, path, real_root, f"cannot be read: {(error.strerror or str(error)).lower()}"
-            )
+            yield build_file(folder, f"cannot be read: {(error.strerror or str(error)).lower()}")
             continue
+        is_incident = any(entry.name in MARKER_FILES for entry in entries) and is_incident_folder(folder)
         if not entries:
-            yield _build_input_file(folder, path, real_root, "is an empty folder")
-        elif any(entry.name in MARKER_FILES for entry in entries) and is_incident_folder(folder):
-            if folder == path:
-                has_samples = (path / SAMPLES_FILE).is_file()
-                if has_samples:
-                    yield _build_input_file(path / SAMPLES_FILE, path, real_root)
-                subfolders = [path / LOGS_FOLDER] if has_samples else [path / SOURCES, path / LOGS_FOLDER]
-                folders += [
-                    subfolder for subfolder in subfolders if subfolder.is_dir() and any(subfolder.iterdir())
-                ]
-            else:
-                yield _build_input_file(folder, path, real_root, _INCIDENT_FOLDER_MESSAGE)
+            yield build_file(folder, "is an empty folder")
+        elif is_incident and folder != path:
+            yield build_file(folder, _INCIDENT_FOLDER_MESSAGE)
+        elif is_incident:
+            has_samples = (path / SAMPLES_FILE).is_file()
+            if has_samples:
+                yield build_file(path / SAMPLES_FILE)
+            subfolders = [path / LOGS_FOLDER] if has_samples else [path / SOURCES, path / LOGS_FOLDER]
+            folders += [child for child in subfolders if child.is_dir() and any(child.iterdir())]
         elif folder.name == ".git":
-            yield _build_input_file(folder, path, real_root, "is Git metadata")
+            yield build_file(folder, "is Git metadata")
         else:
             subfolders = []
             for entry in entries:
@@ -95,25 +90,18 @@ def _walk_folder(path: Path, output_folder: Path) -> Iterator[InputFile]:
                 if entry.is_dir(follow_symlinks=False):
                     subfolders.append(entry_path)
                 elif entry_path != path / STATEMENT_FILE:
-                    yield _build_input_file(
-                        entry_path,
-                        path,
-                        real_root,
-                        _describe_symlink(entry_path, real_root) if entry.is_symlink() else "",
-                    )
+                    reason = _describe_symlink(entry_path, real_root) if entry.is_symlink() else ""
+                    yield build_file(entry_path, reason)
             folders += reversed(subfolders)
 
 
-def _build_input_file(entry_path: Path, path: Path, real_root: Path, reason: str = "") -> InputFile:
+def _build_input_file(path: Path, real_root: Path, entry_path: Path, reason: str = "") -> InputFile:
     """Name a file relative to the input folder. A fallback name with that folder's name resolves collisions."""
     is_stored = entry_path.parent.is_relative_to(path / SOURCES) and is_incident_folder(path)
     relative_name = entry_path.relative_to(path / SOURCES if is_stored else path).as_posix()
     root_name = real_root.name or "root"
-    return InputFile(
-        (root_name,) if relative_name == "." else (relative_name, f"{root_name}/{relative_name}"),
-        entry_path,
-        reason,
-    )
+    names = (root_name,) if relative_name == "." else (relative_name, f"{root_name}/{relative_name}")
+    return InputFile(names, entry_path, reason)
 
 
 def _describe_symlink(entry_path: Path, real_root: Path) -> str:

@@ -11,6 +11,7 @@ import threading
 from collections.abc import Callable, Mapping
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass
+from functools import partial
 from itertools import chain
 from time import monotonic
 from types import MappingProxyType
@@ -66,6 +67,11 @@ class ApiProbeResponse:
     def message(self) -> str:
         """The error message, or the HTTP status if there is none."""
         return str(self.data.get("message") or f"HTTP {self.status}")[:300]
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether the status is below 500, or the response comes from a proxied pod."""
+        return self.status < 500 or not self.is_api_status
 
 
 class _Endpoint:
@@ -199,7 +205,7 @@ class ApiProbeClient:
             raise NoRouteError("; ".join(dict.fromkeys(route_errors.values())))
         self._lock = threading.Lock()
         self._mean_latency_s = 0.0
-        self._executor = ThreadPoolExecutor(THREADS, thread_name_prefix="api-door")
+        self._executor = ThreadPoolExecutor(THREADS, thread_name_prefix="api-probe")
 
     def close(self) -> None:
         """Close the connections. Requests in flight run until they time out."""
@@ -219,8 +225,6 @@ class ApiProbeClient:
     ) -> ApiProbeResponse:
         """Return the first usable response from any endpoint, or else the last server error.
 
-        A response is usable if its status is below 500 or it comes from a proxied pod.
-
         Raises
         ------
         NoResponseError
@@ -228,10 +232,11 @@ class ApiProbeClient:
         ProbePathError
             No endpoint has a route.
         """
-        deadline = monotonic() + (timeout_s or self.timeout_s)
+        timeout_s = timeout_s or self.timeout_s
+        deadline = monotonic() + timeout_s
         with self._lock:
             untried_endpoints = list(self._endpoint_order)
-        hedge_s = compute_hedge_delay(self._mean_latency_s, timeout_s or self.timeout_s)
+        hedge_s = compute_hedge_delay(self._mean_latency_s, timeout_s)
         pending: dict[Future[ApiProbeResponse], str] = {}
         sent_at: dict[str, float] = {}
         error_response: ApiProbeResponse | None = None
@@ -241,11 +246,8 @@ class ApiProbeClient:
             if untried_endpoints:
                 name = untried_endpoints.pop(0)
                 sent_at[name] = monotonic()
-                pending[
-                    self._executor.submit(
-                        self._send_to_endpoint, name, method, path, body, content_type, headers
-                    )
-                ] = name
+                send = partial(self._send_to_endpoint, name, method, path, body, content_type, headers)
+                pending[self._executor.submit(send)] = name
             wait_s = min(hedge_s if untried_endpoints else deadline - monotonic(), deadline - monotonic())
             done, _ = wait(pending, timeout=max(0.0, wait_s), return_when=FIRST_COMPLETED)
             for future in done:
@@ -256,7 +258,7 @@ class ApiProbeClient:
                     errors.append(f"{name}: {error}")
                     unresponsive = unresponsive or isinstance(error, NoResponseError)
                     continue
-                if reply.status < 500 or not reply.is_api_status:
+                if reply.is_usable:
                     self._prefer(name)
                     latency_s = monotonic() - sent_at[name]
                     self._mean_latency_s += LATENCY_SMOOTHING * (latency_s - self._mean_latency_s)
@@ -266,10 +268,7 @@ class ApiProbeClient:
                 break
         if error_response is not None:
             return error_response
-        reason = (
-            "; ".join(errors)
-            or f"no API server answered within {humanize_duration(timeout_s or self.timeout_s)}"
-        )
+        reason = "; ".join(errors) or f"no API server answered within {humanize_duration(timeout_s)}"
         raise NoResponseError(reason) if unresponsive or pending else ProbePathError(reason)
 
     def read(self, path: str, endpoint: str = "") -> ApiProbeResponse:
@@ -299,7 +298,7 @@ class ApiProbeClient:
             except (NoResponseError, ProbePathError) as error:
                 errors.append(type(error)(f"{name}: {error}"))
                 continue
-            if reply.status < 500 or not reply.is_api_status:
+            if reply.is_usable:
                 if not endpoint:
                     self._prefer(name)
                 return reply
@@ -307,11 +306,8 @@ class ApiProbeClient:
         if error_responses:
             return next(reversed(error_responses.values()))
         reason = "; ".join(map(str, errors))
-        raise (
-            NoResponseError(reason)
-            if any(isinstance(error, NoResponseError) for error in errors)
-            else ProbePathError(reason)
-        )
+        unresponsive = any(isinstance(error, NoResponseError) for error in errors)
+        raise NoResponseError(reason) if unresponsive else ProbePathError(reason)
 
     def _prefer(self, name: str) -> None:
         """Try this endpoint first on the next request."""

@@ -52,6 +52,10 @@ def count_unknown_voters(
     return max(0, unrecognized_count - len(unidentified_machines))
 
 
+def _list_members(sample: ProbeSample) -> list[str]:
+    return [*sample.answer["voters"], *sample.answer.get("learners", ())]
+
+
 class SampleChangeDetector:
     """Detect events in the samples of a watch.
 
@@ -134,29 +138,23 @@ class SampleChangeDetector:
 
     def _detect_seal_changes(self) -> Iterator[Event]:
         for name, samples in self._samples.group_by_component("vault").items():
-            answered_samples = [
-                sample for sample in samples if sample.answered and sample.answer.get("initialized", True)
+            conditions = [
+                (sample, bool(sample.answer.get("sealed")))
+                for sample in samples
+                if sample.answered and sample.answer.get("initialized", True)
             ]
             labels = ("seal", f"Vault on {name} is sealed"), ("unseal", f"Vault on {name} is unsealed")
-            for event in self._detect_transitions(
-                name, ((sample, bool(sample.answer.get("sealed"))) for sample in answered_samples), labels
-            ):
-                yield self._adjust_initial_event(event, samples, answered_samples)
+            yield from self._detect_after_first_probe(samples[0], conditions, labels)
 
     def _detect_service_changes(self) -> Iterator[Event]:
         """Yield events when a machine reports etcd or the kubelet going down or recovering."""
         for name, samples in self._samples.group_by_component("machine").items():
-            answered_samples = [sample for sample in samples if sample.answered]
-            down_services = [readings.find_down_services(sample) for sample in answered_samples]
+            reports = [(sample, readings.find_down_services(sample)) for sample in samples if sample.answered]
             for service in ("etcd", "kubelet"):
-                start_label, end_label = (
-                    (f"{service}-{status}", f"{service} on {name} is {status}") for status in ("away", "back")
-                )
-                conditions = zip(
-                    answered_samples, (service in services for services in down_services), strict=True
-                )
-                for event in self._detect_transitions(name, conditions, (start_label, end_label)):
-                    yield self._adjust_initial_event(event, samples, answered_samples)
+                away = f"{service}-away", f"{service} on {name} is away"
+                back = f"{service}-back", f"{service} on {name} is back"
+                conditions = [(sample, service in down) for sample, down in reports]
+                yield from self._detect_after_first_probe(samples[0], conditions, (away, back))
 
     def _detect_talos_api_outages(self) -> Iterator[Event]:
         for name, samples in self._samples.group_by_component("machine").items():
@@ -168,13 +166,16 @@ class SampleChangeDetector:
                 name, ((sample, PODS_RESPOND_KEY in sample.answer) for sample in samples), labels
             )
 
-    def _adjust_initial_event(
-        self, event: Event, samples: Sequence[ProbeSample], answered_samples: Sequence[ProbeSample]
-    ) -> Event:
-        """Redate a time-zero event if the first probes failed, since it may have happened during that gap."""
-        if event.time or answered_samples[0] is samples[0]:
-            return event
-        return self._build_event(samples[0], answered_samples[0], event.component, event.kind, event.text)
+    def _detect_after_first_probe(
+        self, first: ProbeSample, conditions: Sequence[tuple[ProbeSample, bool]], labels: TransitionLabels
+    ) -> Iterator[Event]:
+        """Yield transitions. If the first probes failed, one at time zero may have happened during that gap."""
+        for event in self._detect_transitions(first.component, conditions, labels):
+            first_answer = conditions[0][0]
+            if event.time or first_answer is first:
+                yield event
+            else:
+                yield self._build_event(first, first_answer, event.component, event.kind, event.text)
 
     def _detect_reboots(self) -> Iterator[Event]:
         for name, samples in self._samples.group_by_component("machine").items():
@@ -204,11 +205,7 @@ class SampleChangeDetector:
             yield from self._detect_transitions(name, foreign_conditions, labels)
             member_ids = {id for id, machine in self._member_names.items() if machine == name}
             removal_conditions = (
-                (
-                    sample,
-                    member_ids.isdisjoint((*sample.answer["voters"], *sample.answer.get("learners", ()))),
-                )
-                for sample in member_lists
+                (sample, member_ids.isdisjoint(_list_members(sample))) for sample in member_lists
             )
             labels = ("removed", f"{name} is not a member of etcd"), ("member", f"{name} is a member of etcd")
             yield from self._detect_transitions(name, removal_conditions if member_ids else (), labels)

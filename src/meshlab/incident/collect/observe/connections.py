@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import partial
-from types import TracebackType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
+from meshlab.base.parsing.coercion import as_mapping, as_mappings
 from meshlab.incident.collect.observe import live_probes as live
 from meshlab.incident.collect.observe.api_client import API_TIMEOUT_S, ApiProbeClient
 from meshlab.incident.collect.observe.live_probes import PodProxyClient, TalosProbeConnection
@@ -123,9 +123,7 @@ class ObserverConnections:
     def __enter__(self) -> ObserverConnections:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
 
@@ -159,22 +157,19 @@ def connect(
     def create_talos_client(machine: str) -> TalosClient:
         return routes.talos(topology.machine(machine).address, config, timeout_s=TIMEOUT_S)
 
-    if secret_store.get(KUBECONFIG) is None:
-        note = "no kubeconfig yet: the API and its pods are not probed"
-        return ObserverConnections(
-            topology, create_talos_client, None, omni, {}, (note,), routes, config.through_omni
-        )
-    with ExitStack() as cleanup:  # closes the clients only on failure
-        cleanup.callback(routes.close)
-        api_client = create_api_probe_client(
-            topology, secret_store, routes, allow_unreachable=allow_unreachable
-        )
-        cleanup.callback(api_client.close)
-        pods, notes = locate_vault_pods(topology, api_client)
-        cleanup.pop_all()
-    return ObserverConnections(
-        topology, create_talos_client, api_client, omni, pods, notes, routes, config.through_omni
+    connections = ObserverConnections(
+        topology, create_talos_client, omni=omni, routes=routes, through_omni=config.through_omni
     )
+    if secret_store.get(KUBECONFIG) is None:
+        connections.notes = ("no kubeconfig yet: the API and its pods are not probed",)
+        return connections
+    with ExitStack() as cleanup:  # closes the clients only on failure
+        cleanup.callback(connections.close)
+        client = create_api_probe_client(topology, secret_store, routes, allow_unreachable=allow_unreachable)
+        connections.api_client = client
+        connections.vault_pods, connections.notes = locate_vault_pods(topology, client)
+        cleanup.pop_all()
+    return connections
 
 
 def load_talosconfig(topology: Topology, secret_store: SecretStore) -> Talosconfig:
@@ -246,15 +241,9 @@ def locate_vault_pods(
         )
     machines = {machine.name for machine in topology.machines}
     actual_placement: dict[str, str] = {}
-    for item in reply.data.get("items") or ():
-        name = str(_get_nested(item, "metadata", "name"))
-        node = str(_get_nested(item, "spec", "nodeName"))
+    for item in as_mappings(reply.data.get("items")):
+        name = str(as_mapping(item.get("metadata")).get("name"))
+        node = str(as_mapping(item.get("spec")).get("nodeName"))
         if name in names and node in machines:
             actual_placement[name] = node
     return {name: actual_placement.get(name, spec_placement.get(name, name)) for name in names}, ()
-
-
-def _get_nested(item: Any, *keys: str) -> Any:
-    for key in keys:
-        item = (item or {}).get(key) if isinstance(item, dict) else None
-    return item

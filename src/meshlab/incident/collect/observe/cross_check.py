@@ -5,11 +5,11 @@ to it, so its state is unknown. The ``management`` probe checks Omni.
 """
 
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from itertools import groupby
+from itertools import chain, groupby
 from statistics import median
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from meshlab.incident.collect.observe.parts import TIMEOUT_THRESHOLD_S
 from meshlab.incident.collect.observe.readings import (
@@ -45,6 +45,21 @@ def cross_check_samples(samples: WatchSamples, topology: Topology) -> WatchSampl
     return _reclassify_foreign_etcd(samples)
 
 
+def _timed_out(sample: ProbeSample) -> bool:
+    return sample.outcome == "silent" and sample.latency > TIMEOUT_THRESHOLD_S
+
+
+def _drop_samples(samples: WatchSamples, dropped: Iterable[ProbeSample]) -> WatchSamples:
+    ids = set(map(id, dropped))
+    return replace(samples, items=tuple(sample for sample in samples.items if id(sample) not in ids))
+
+
+def _change_samples(samples: WatchSamples, changed: Iterable[ProbeSample], **changes: Any) -> WatchSamples:
+    ids = set(map(id, changed))
+    items = (replace(sample, **changes) if id(sample) in ids else sample for sample in samples.items)
+    return replace(samples, items=tuple(items))
+
+
 def _drop_startup_timeouts(samples: WatchSamples) -> WatchSamples:
     """Drop a probe's first sample if it timed out and the second succeeded.
 
@@ -56,16 +71,7 @@ def _drop_startup_timeouts(samples: WatchSamples) -> WatchSamples:
         if len(pair) < 2:
             pair.append(sample)
     pairs = (pair for pair in first_samples.values() if len(pair) == 2)
-    timed_out_ids = {
-        id(sample)
-        for sample, second in pairs
-        if sample.outcome == "silent" and sample.latency > TIMEOUT_THRESHOLD_S and second.answered
-    }
-    if not timed_out_ids:
-        return samples
-    return replace(
-        samples, items=tuple(sample for sample in samples.items if id(sample) not in timed_out_ids)
-    )
+    return _drop_samples(samples, (first for first, second in pairs if _timed_out(first) and second.answered))
 
 
 class _Timeouts(NamedTuple):
@@ -103,15 +109,14 @@ def _drop_own_timeouts(samples: WatchSamples) -> WatchSamples:
             return True
         return any(map(run.overlaps, stalls))
 
-    dropped = {id(sample) for run in filter(is_own, brief) for sample in run.samples}
-    return replace(samples, items=tuple(sample for sample in samples.items if id(sample) not in dropped))
+    return _drop_samples(samples, (sample for run in filter(is_own, brief) for sample in run.samples))
 
 
 def _iter_timeouts(samples: WatchSamples) -> Iterator[_Timeouts]:
     pending: dict[tuple[str, str], list[ProbeSample]] = {}
     for sample in samples.items:
         key = sample.probe, sample.component
-        if sample.outcome == "silent" and sample.latency > TIMEOUT_THRESHOLD_S:
+        if _timed_out(sample):
             pending.setdefault(key, []).append(sample)
         elif sample.outcome != "no-path" and (run := pending.pop(key, None)) and sample.answered:
             yield _Timeouts(sample.probe, run, run[0].sent_at, run[-1].received_at)
@@ -161,9 +166,7 @@ def _reclassify_omni_failures(samples: WatchSamples, topology: Topology) -> Watc
             )
         if sample.outcome == "no-path" or sample.probe == "management":
             return False
-        return omni.was_down(sample) or (
-            sample.outcome == "silent" and sample.latency > TIMEOUT_THRESHOLD_S and omni.was_slow(sample)
-        )
+        return omni.was_down(sample) or (_timed_out(sample) and omni.was_slow(sample))
 
     affected_samples = [
         sample for sample in samples.items if is_explained_by_omni(sample) and not is_isolated_failure(sample)
@@ -253,26 +256,15 @@ def _reclassify_talos_only_outages(samples: WatchSamples, topology: Topology) ->
     """
     samples_by_kind = {kind: samples.group_by_component(kind) for kind in TALOS_PROBES}
     liveness_times = _collect_liveness_times(samples, topology, ("vault", "api-server"))
-    affected_ids: set[int] = set()
-    for name, machine_samples in samples_by_kind["machine"].items():
-        for start, end in _find_talos_only_outages(machine_samples, liveness_times.get(name, ()), samples):
-            talos_samples = (
-                sample for kind in TALOS_PROBES for sample in samples_by_kind[kind].get(name, ())
-            )
-            affected_ids |= {
-                id(sample)
-                for sample in talos_samples
-                if sample.outcome == "silent" and start < sample.received_at and sample.sent_at < end
-            }
-    if not affected_ids:
-        return samples
-    items = (
-        replace(sample, outcome="no-path", answer={PODS_RESPOND_KEY: True})
-        if id(sample) in affected_ids
-        else sample
-        for sample in samples.items
+    affected = (
+        sample
+        for name, history in samples_by_kind["machine"].items()
+        for start, end in _find_talos_only_outages(history, liveness_times.get(name, ()), samples)
+        for kind in TALOS_PROBES
+        for sample in samples_by_kind[kind].get(name, ())
+        if sample.outcome == "silent" and start < sample.received_at and sample.sent_at < end
     )
-    return replace(samples, items=tuple(items))
+    return _change_samples(samples, affected, outcome="no-path", answer={PODS_RESPOND_KEY: True})
 
 
 def _find_talos_only_outages(
@@ -285,25 +277,15 @@ def _find_talos_only_outages(
         return bisect_left(liveness_times, start) < bisect_left(liveness_times, end)
 
     def is_talos_only_failure(sample: ProbeSample) -> bool:
-        responded_before = sample.sent_at < window_s or has_response_between(
-            sample.sent_at - window_s, sample.sent_at
-        )
-        responded_after = sample.received_at + window_s > samples.horizon or has_response_between(
-            sample.received_at, sample.received_at + window_s
-        )
-        return (
-            sample.outcome == "silent"
-            and responded_before
-            and responded_after
-            and has_response_between(sample.sent_at - window_s, sample.received_at + window_s)
-        )
+        start, end = sample.sent_at - window_s, sample.received_at + window_s
+        responded_before = start < 0 or has_response_between(start, sample.sent_at)
+        responded_after = end > samples.horizon or has_response_between(sample.received_at, end)
+        responded_nearby = responded_before and responded_after and has_response_between(start, end)
+        return sample.outcome == "silent" and responded_nearby
 
     for is_outage, group in groupby(machine_samples, key=is_talos_only_failure):
-        if is_outage and len(failed_samples := list(group)) >= MIN_CONSECUTIVE_SAMPLES:
-            yield (
-                failed_samples[0].sent_at - samples.interval,
-                failed_samples[-1].received_at + samples.interval,
-            )
+        if is_outage and len(run := list(group)) >= MIN_CONSECUTIVE_SAMPLES:
+            yield run[0].sent_at - samples.interval, run[-1].received_at + samples.interval
 
 
 def _reclassify_foreign_etcd(samples: WatchSamples) -> WatchSamples:
@@ -317,12 +299,8 @@ def _reclassify_foreign_etcd(samples: WatchSamples) -> WatchSamples:
     for sample in (sample for sample in samples.items if sample.probe == "etcd" and sample.answered):
         status = sample.answer
         if status.get("leader") not in (None, "", "0"):
-            ids = {
-                status.get("member_id"),
-                status["leader"],
-                *status.get("voters", ()),
-                *status.get("learners", ()),
-            }
+            members = (*status.get("voters", ()), *status.get("learners", ()))
+            ids = {status.get("member_id"), status["leader"], *members}
             overlapping = [cluster for cluster in clusters if cluster[0] & ids] or [(set(), [])]
             merged_ids, merged_samples = overlapping[0]
             for other_ids, answers in overlapping[1:]:
@@ -330,10 +308,8 @@ def _reclassify_foreign_etcd(samples: WatchSamples) -> WatchSamples:
                 merged_samples.extend(answers)
             merged_ids.update(ids)
             merged_samples.append(sample)
-            clusters = [
-                overlapping[0],
-                *(cluster for cluster in clusters if cluster[0].isdisjoint(merged_ids)),
-            ]
+            separate = [cluster for cluster in clusters if cluster[0].isdisjoint(merged_ids)]
+            clusters = [overlapping[0], *separate]
     if len(clusters) < 2:
         return samples
     main_cluster, *other_clusters = sorted(
@@ -351,12 +327,8 @@ def _reclassify_foreign_etcd(samples: WatchSamples) -> WatchSamples:
         if sum(begin < sample.sent_at and sample.received_at < end for sample in cluster_samples)
         >= MIN_CONSECUTIVE_SAMPLES
     )
-    foreign_sample_ids = {id(sample) for cluster_samples in concurrent_clusters for sample in cluster_samples}
+    foreign = chain.from_iterable(concurrent_clusters)
     reason = "it is a member of another cluster"
-    items = (
-        replace(sample, outcome="refused", answer={FOREIGN_CLUSTER_KEY: True}, error=reason)
-        if id(sample) in foreign_sample_ids
-        else sample
-        for sample in samples.items
+    return _change_samples(
+        samples, foreign, outcome="refused", answer={FOREIGN_CLUSTER_KEY: True}, error=reason
     )
-    return replace(samples, items=tuple(items))

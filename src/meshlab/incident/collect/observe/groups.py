@@ -38,47 +38,37 @@ def evaluate_etcd(
     followers = [answer for answer in responding.values() if answer.term == term and answer.leader]
     leaders = sorted({answer.leader for answer in followers})
     missing = sorted(name for name in group.voters if answers.get(name) == NO_RESPONSE)
+    has_quorum = len(responding) >= group.quorum
+    minority = f"only {', '.join(sorted(responding))} answers"
+    if not leaders and has_quorum:
+        return (
+            State.NO_LEADER,
+            f"{len(responding)} of {len(group.voters)} members answer, none knows a leader",
+        )
     if not leaders:
-        if len(responding) >= group.quorum:
-            return (
-                State.NO_LEADER,
-                f"{len(responding)} of {len(group.voters)} members answer, none knows a leader",
-            )
-        return State.NO_QUORUM, f"only {', '.join(sorted(responding))} answers, and knows no leader"
+        return State.NO_QUORUM, f"{minority}, and knows no leader"
     leader = member_names.get(leaders[0], leaders[0])
     confirmed = leader in responding or any(answer.advancing for answer in followers)
     if not confirmed and leader in reports and leader not in answers:
         return None, ""  # the leader could not be probed
+    if not confirmed and has_quorum:
+        reason = f"{leader} is the reported leader but is unresponsive, and nothing is committed"
+        return State.NO_LEADER, reason
     if not confirmed:
-        if len(responding) >= group.quorum:
-            return (
-                State.NO_LEADER,
-                f"{leader} is the reported leader but is unresponsive, and nothing is committed",
-            )
-        return (
-            State.NO_QUORUM,
-            f"only {', '.join(sorted(responding))} answers; its leader {leader} is unresponsive",
-        )
+        return State.NO_QUORUM, f"{minority}; its leader {leader} is unresponsive"
     if any(answer.full for answer in responding.values()):
         return State.DOWN, f"{leader} leads, and writes are refused: alarm NOSPACE"
     if missing:
         return State.DEGRADED, f"{leader} leads; {', '.join(missing)} does not answer"
-    if any(not answer.leader for answer in responding.values()):
-        leaderless = sorted(name for name, answer in responding.items() if not answer.leader)
+    if leaderless := sorted(name for name, answer in responding.items() if not answer.leader):
         return State.DEGRADED, f"{leader} leads; {', '.join(leaderless)} knows no leader"
-    learners = sorted(name for name, answer in responding.items() if answer.learner)
-    if learners:
+    if learners := sorted(name for name, answer in responding.items() if answer.learner):
         return State.DEGRADED, f"{leader} leads; {', '.join(learners)} is a learner, and has no vote"
-    stalled = sorted(name for name, answer in responding.items() if answer.stalled)
-    if stalled:
+    if stalled := sorted(name for name, answer in responding.items() if answer.stalled):
         return State.DEGRADED, f"{leader} leads; the log of {', '.join(stalled)} is stalled"
-    if leader in responding and (
-        unknown_voters := responding[leader].unknown_voters
-    ):  # followers' lists may be stale
-        return (
-            State.DEGRADED,
-            f"{leader} leads; it lists more voters than the design has, by {unknown_voters}",
-        )
+    # Followers' lists may be stale.
+    if leader in responding and (surplus := responding[leader].unknown_voters):
+        return State.DEGRADED, f"{leader} leads; it lists more voters than the design has, by {surplus}"
     return State.UP, f"{leader} leads in term {term}"
 
 
@@ -133,10 +123,8 @@ def evaluate_vault(group: RaftGroup, reports: VaultReports) -> tuple[State | Non
     if active_pods:
         if len(unsealed_pods) + unprobed_count >= len(group.voters):
             return State.UP, f"{active_pods[0]} is active"
-        return (
-            State.DEGRADED,
-            f"{active_pods[0]} is active; not serving: {', '.join(sealed_pods + unresponsive)}",
-        )
+        not_serving = ", ".join(sealed_pods + unresponsive)
+        return State.DEGRADED, f"{active_pods[0]} is active; not serving: {not_serving}"
     if len(unsealed_pods) >= group.quorum:
         return State.NO_LEADER, "unsealed pods answer, none is active"
     if sealed_pods and len(unsealed_pods) + len(sealed_pods) >= group.quorum:

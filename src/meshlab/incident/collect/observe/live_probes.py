@@ -6,6 +6,7 @@ import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
+from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
@@ -70,10 +71,8 @@ class TalosProbeConnection:
                 raise
             if error.code in ("UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED"):
                 self._consecutive_failures += 1
-                if (
-                    error.code != "DEADLINE_EXCEEDED"
-                    or self._consecutive_failures % TIMEOUTS_BEFORE_RECONNECT == 0
-                ):
+                is_reconnect_due = self._consecutive_failures % TIMEOUTS_BEFORE_RECONNECT == 0
+                if error.code != "DEADLINE_EXCEEDED" or is_reconnect_due:
                     self.disconnect()
                 raise NoResponseError(f"{error.code}: {error.message}"[:200]) from None
             raise ProbeRefusedError(f"{error.code}: {error.message}"[:200]) from None
@@ -187,14 +186,14 @@ class WriteProbe:
     def ask(self) -> Mapping[str, Any]:
         now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
         patch = {"spec": {"renewTime": now, "holderIdentity": "meshlab"}}
-        reply = self._api_client.request(
-            "PATCH", f"{self._path}/observer", patch, content_type="application/merge-patch+json"
+        path = f"{self._path}/observer"
+        renew = partial(
+            self._api_client.request, "PATCH", path, patch, content_type="application/merge-patch+json"
         )
+        reply = renew()
         if reply.status == 404:
             self._create_lease(now)
-            reply = self._api_client.request(
-                "PATCH", f"{self._path}/observer", patch, content_type="application/merge-patch+json"
-            )
+            reply = renew()
         if reply.status >= 300:
             raise ProbeRefusedError(
                 f"{reply.endpoint}: {reply.message}", {"endpoint": reply.endpoint, "code": reply.status}
@@ -261,14 +260,8 @@ class PodProxyClient:
             The API is unavailable, so the pod's state is unknown.
         """
         try:
-            name = f"{self._scheme_prefix}{self._find_pod()}:{self._port}"
-            reply = self._api_client.request(
-                method,
-                f"{self._pods_path}/{name}/proxy{path}",
-                body,
-                headers=headers,
-                timeout_s=self._timeout_s,
-            )
+            url = f"{self._pods_path}/{self._scheme_prefix}{self._find_pod()}:{self._port}/proxy{path}"
+            reply = self._api_client.request(method, url, body, headers=headers, timeout_s=self._timeout_s)
         except NoResponseError as error:
             if self._is_api_live():
                 raise NoResponseError("the pod does not answer in time") from None

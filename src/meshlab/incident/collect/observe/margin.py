@@ -28,21 +28,15 @@ def compute_quorum_margins(topology: Topology, timeline: Timeline) -> tuple[Quor
     results: list[QuorumMargin] = []
     for group in topology.raft_groups:
         periods_by_spare: dict[int, list[tuple[float, float]]] = {}
-        for start, end, spare in _count_spare_from_members(group, timeline) or _count_spare_from_machines(
-            group, timeline
-        ):
+        counts = _count_spare_from_members(group, timeline) or _count_spare_from_machines(group, timeline)
+        for start, end, spare in counts:
             periods = periods_by_spare.setdefault(spare, [])
             if periods and periods[-1][1] == start:
                 periods[-1] = (periods[-1][0], end)
             else:
                 periods.append((start, end))
         results += [
-            QuorumMargin(
-                group.name,
-                spare,
-                sum(period_end - period_start for period_start, period_end in periods),
-                tuple(periods),
-            )
+            QuorumMargin(group.name, spare, sum(end - start for start, end in periods), tuple(periods))
             for spare, periods in sorted(periods_by_spare.items())
         ]
     return tuple(results)
@@ -58,20 +52,9 @@ def _count_spare_from_members(group: RaftGroup, timeline: Timeline) -> list[tupl
 
 
 def _count_spare_from_machines(group: RaftGroup, timeline: Timeline) -> Iterator[tuple[float, float, int]]:
-    histories = [timeline.get_intervals(voter) for voter in group.voters]
-    boundaries = sorted(
-        {
-            0.0,
-            timeline.horizon,
-            *(
-                time
-                for history in histories
-                for interval in history
-                for time in (interval.start, interval.end)
-            ),
-        }
-    )
-    for start, end in pairwise(boundaries):
+    intervals = [interval for voter in group.voters for interval in timeline.get_intervals(voter)]
+    times = {time for interval in intervals for time in (interval.start, interval.end)}
+    for start, end in pairwise(sorted({0.0, timeline.horizon, *times})):
         unavailable_count = sum(
             timeline.state_at(voter, (start + end) / 2) in _UNAVAILABLE_STATES for voter in group.voters
         )

@@ -6,7 +6,6 @@ import threading
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from types import TracebackType
 
 from meshlab.incident.collect.observe.probes import NoResponseError, Probe, ProbePathError, ProbeRefusedError
 from meshlab.incident.collect.observe.samples import (
@@ -123,10 +122,7 @@ class Observer:
         )
 
     def watch(
-        self,
-        seconds: float,
-        progress: Progress | None = None,
-        until: Callable[[], bool] | None = None,
+        self, seconds: float, progress: Progress | None = None, until: Callable[[], bool] | None = None
     ) -> None:
         """Block for `seconds`, or until `until` returns true, while polling continues."""
         end = self.now + seconds
@@ -156,9 +152,7 @@ class Observer:
         self.start()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.stop()
 
     def _poll(self, probe: Probe, offset: float) -> None:

@@ -7,6 +7,7 @@ A part is a unit below the level of a machine or service, such as one etcd membe
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby
+from typing import Any
 
 from meshlab.incident.collect.observe import readings
 from meshlab.incident.collect.observe.samples import ProbeSample, WatchSamples
@@ -38,28 +39,20 @@ def build_part_marks(
 
     `members` has the status reports of each etcd member.
     """
-    for part, marks in (*_evaluate_etcd_members(members), *_evaluate_vault_servers(samples)):
-        yield part, [_clear_if_unresponsive(mark, part, is_unresponsive) for mark in marks]
 
+    def convert(part: ClusterPart, mark: ProbeMark[Any], state: State | None) -> ProbeMark[State]:
+        times = (mark.sample.sent_at, mark.sample.received_at)
+        unresponsive = any(is_unresponsive(name, time) for name in part.machines for time in times)
+        return replace(mark, value=None if unresponsive else state)
 
-def _clear_if_unresponsive(
-    mark: ProbeMark[State], part: ClusterPart, is_unresponsive: Callable[[str, float], bool]
-) -> ProbeMark[State]:
-    times = (mark.sample.sent_at, mark.sample.received_at)
-    unresponsive = any(is_unresponsive(name, time) for name in part.machines for time in times)
-    return replace(mark, value=None) if unresponsive else mark
-
-
-def _evaluate_etcd_members(
-    members: Mapping[str, Sequence[ProbeMark[readings.EtcdMemberReport]]],
-) -> PartMarks:
     for name, marks in members.items():
+        part = ClusterPart.create("etcd", name)
+        yield part, [convert(part, mark, _classify_etcd_member(mark)) for mark in marks]
+    for name, history in samples.group_by_component("vault").items():
+        part = ClusterPart.create("vault", name)
         yield (
-            ClusterPart.create("etcd", name),
-            [
-                ProbeMark(mark.first, mark.last, _classify_etcd_member(mark), mark.sample, mark.reason)
-                for mark in marks
-            ],
+            part,
+            [convert(part, mark, _classify_vault(mark)) for mark in readings.build_vault_marks(history)],
         )
 
 
@@ -73,15 +66,8 @@ def _classify_etcd_member(mark: ProbeMark[readings.EtcdMemberReport]) -> State |
     return State.DEGRADED if mark.value.stalled else State.UP
 
 
-def _evaluate_vault_servers(samples: WatchSamples) -> PartMarks:
-    for name, history in samples.group_by_component("vault").items():
-        marks = readings.build_vault_marks(history)
-        states = (_VAULT_POD_STATES.get(mark.value, State.UP) if mark.value else None for mark in marks)
-        pairs = zip(marks, states, strict=True)
-        yield (
-            ClusterPart.create("vault", name),
-            [ProbeMark(mark.first, mark.last, state, mark.sample, mark.reason) for mark, state in pairs],
-        )
+def _classify_vault(mark: ProbeMark[readings.VaultPodStatus]) -> State | None:
+    return _VAULT_POD_STATES.get(mark.value, State.UP) if mark.value else None
 
 
 def iter_large_packet_losses(history: Sequence[ProbeSample]) -> Iterator[tuple[ProbeSample, bool]]:
@@ -112,11 +98,8 @@ def collect_tunnel_reports(
         machine = sample.component
         for peer, state in sample.answer.get("peers", {}).items():
             if peer in topology and peer != machine:
-                is_down_by_direction[machine, peer] = state == "down" and peer not in unresponsive_at(
-                    sample.received_at
-                )
-                is_down_at_either_end = is_down_by_direction[machine, peer] or is_down_by_direction.get(
-                    (peer, machine), False
-                )
+                is_down = state == "down" and peer not in unresponsive_at(sample.received_at)
+                is_down_by_direction[machine, peer] = is_down
+                is_down_at_either_end = is_down or is_down_by_direction.get((peer, machine), False)
                 reports.setdefault(tuple(sorted((machine, peer))), []).append((sample, is_down_at_either_end))
     return reports

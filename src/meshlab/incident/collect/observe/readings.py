@@ -207,28 +207,21 @@ def build_write_marks(
     """
     marks: list[ProbeMark[State]] = []
     for sample in samples:
+        sent, received = sample.sent_at, sample.received_at
         if not sample.answered:
             marks += build_marks([sample], _classify_failed_write)
         elif sample.latency > _find_slow_threshold_s(sample, slow_write_s, overload_samples):
             reason = f"a write waited {humanize_duration(sample.latency)} for its answer"
-            marks.append(ProbeMark(sample.sent_at, sample.received_at, State.DEGRADED, sample, reason))
-            marks.append(
-                ProbeMark(
-                    sample.received_at, sample.received_at, State.UP, sample, "writes are answered again"
-                )
-            )
+            marks.append(ProbeMark(sent, received, State.DEGRADED, sample, reason))
+            marks.append(ProbeMark(received, received, State.UP, sample, "writes are answered again"))
         else:
-            marks.append(
-                ProbeMark(sample.sent_at, sample.received_at, State.UP, sample, "writes are answered")
-            )
+            marks.append(ProbeMark(sent, received, State.UP, sample, "writes are answered"))
     return marks
 
 
 def _classify_failed_write(sample: ProbeSample) -> tuple[State, str]:
-    return (
-        State.DOWN,
-        f"a write failed after {humanize_duration(sample.latency)}: {sample.error or 'no answer'}",
-    )
+    error = sample.error or "no answer"
+    return State.DOWN, f"a write failed after {humanize_duration(sample.latency)}: {error}"
 
 
 def _find_slow_threshold_s(

@@ -9,8 +9,8 @@ import threading
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
+from itertools import chain
 from pathlib import Path
-from types import TracebackType
 from typing import IO, Any, Literal, get_args
 
 from meshlab.base.formats import check_document
@@ -100,13 +100,10 @@ class WatchSamples:
 
     def select_answered(self, probe: str) -> list[ProbeSample]:
         """Return one probe's answered samples of all components, in order of arrival."""
-        answered = (
-            sample
-            for history in self.group_by_component(probe).values()
-            for sample in history
-            if sample.answered
+        samples = chain.from_iterable(self.group_by_component(probe).values())
+        return sorted(
+            (sample for sample in samples if sample.answered), key=lambda sample: sample.received_at
         )
-        return sorted(answered, key=lambda sample: sample.received_at)
 
     def select_etcd_leaders(self) -> list[ProbeSample]:
         """Return the answers of etcd members that reported themselves as the leader, in order of arrival."""
@@ -169,9 +166,7 @@ class SampleLog:
     def __enter__(self) -> SampleLog:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
 

@@ -42,11 +42,9 @@ def build_marks[V](
     marks: list[ProbeMark[V]] = []
     for sample in samples:
         state, reason = (None, "") if sample.outcome == "no-path" else classify(sample)
-        last = (
-            max(sample.sent_at, sample.received_at - 1.0)
-            if sample.outcome == "silent"
-            else sample.received_at
-        )
+        last = sample.received_at
+        if sample.outcome == "silent":
+            last = max(sample.sent_at, last - 1.0)
         marks.append(ProbeMark(sample.sent_at, last, state, sample, reason))
     return marks
 
@@ -66,16 +64,11 @@ def build_segments[V](
 
     def close(close_time: float) -> None:
         close_time = min(close_time, end)  # the last responses may arrive after the watch ends
-        if current_marks and current_marks[0].value is not None and close_time > start:
+        first = current_marks[0]
+        if first.value is not None and close_time > start:
+            samples = tuple(dict.fromkeys((first.sample, current_marks[-1].sample)))
             segments.append(
-                ObservedSegment(
-                    start,
-                    close_time,
-                    current_marks[0].value,
-                    uncertainty,
-                    tuple(dict.fromkeys((current_marks[0].sample, current_marks[-1].sample))),
-                    current_marks[0].reason,
-                )
+                ObservedSegment(start, close_time, first.value, uncertainty, samples, first.reason)
             )
 
     for mark in marks:
@@ -101,10 +94,7 @@ def build_segments[V](
 
 def find_segment_at[V](segments: Sequence[ObservedSegment[V]], time: float) -> ObservedSegment[V] | None:
     """Return the segment that contains `time`, if any."""
-    for segment in segments:
-        if segment.start <= time < segment.end:
-            return segment
-    return None
+    return next((segment for segment in segments if segment.start <= time < segment.end), None)
 
 
 def combine_segments[V, W](
@@ -136,18 +126,9 @@ def combine_segments[V, W](
         ]
         supporting = changed_segments or [segment for segment in current_segments.values() if segment]
         evidence = tuple(dict.fromkeys(segment.samples[0] for segment in supporting))
-        previous_segment = combined_segments[-1] if combined_segments else None
-        if previous_segment and (previous_segment.value, previous_segment.reason, previous_segment.end) == (
-            value,
-            reason,
-            start,
-        ):
-            combined_segments[-1] = replace(previous_segment, end=end)
-        else:
-            combined_segments.append(
-                ObservedSegment(start, end, value, uncertainty_by_boundary[start], evidence, reason)
-            )
-    return combined_segments
+        uncertainty = uncertainty_by_boundary[start]
+        combined_segments.append(ObservedSegment(start, end, value, uncertainty, evidence, reason))
+    return merge_short_segments(combined_segments, 0.0)
 
 
 def merge_short_segments[V](

@@ -7,7 +7,7 @@ become the timeline's intervals. There are no side effects, so a recording can b
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import pairwise, zip_longest
+from itertools import chain, pairwise, zip_longest
 from typing import Any
 
 from meshlab.base.units import humanize_duration
@@ -61,15 +61,12 @@ def samples_to_timeline(samples: WatchSamples, topology: Topology) -> Timeline:
         *builder.build_chain_intervals(),
         *builder.build_group_intervals(),
     ]
+    detector = SampleChangeDetector(samples, topology, builder.member_names, builder.find_unresponsive_at)
     return Timeline(
         origin="observed",
         horizon=end,
         intervals=tuple(intervals),
-        events=tuple(
-            SampleChangeDetector(
-                samples, topology, builder.member_names, builder.find_unresponsive_at
-            ).detect_events()
-        ),
+        events=tuple(detector.detect_events()),
         series=(*builder.build_measured_series(), *builder.build_spare_voter_series()),
         epoch=samples.epoch,
         parts=tuple(builder.build_part_intervals()),
@@ -140,33 +137,34 @@ class _ObservedTimelineBuilder:
         self.topology = topology
         self.end = end
         self.max_gap_s = max_gap_s
-        self.machine_segments = {
-            name: self._build_segments(readings.build_machine_marks(history))
-            for name, history in samples.group_by_component("machine").items()
-        }
+        self.machine_segments = self._read_probe("machine", readings.build_machine_marks)
+        self.vault_segments = self._read_probe("vault", readings.build_vault_marks)
         leader_times = [sample.received_at for sample in samples.select_etcd_leaders()]
+        etcd_samples = samples.group_by_component("etcd")
         self.member_names = {
             str(sample.answer["member_id"]): name
-            for name, history in samples.group_by_component("etcd").items()
+            for name, history in etcd_samples.items()
             for sample in history
             if sample.answered and sample.answer.get("member_id")
         }
         count_unknown = partial(count_unknown_voters, member_names=self.member_names, topology=topology)
         growth_times = {
-            name: readings.find_log_growth_times(history)
-            for name, history in samples.group_by_component("etcd").items()
+            name: readings.find_log_growth_times(history) for name, history in etcd_samples.items()
         }
         self.etcd_marks = {
             name: readings.build_etcd_marks(
                 history, leader_times, _merge_other_times(growth_times, name), count_unknown
             )
-            for name, history in samples.group_by_component("etcd").items()
+            for name, history in etcd_samples.items()
         }
         self.etcd_segments = {name: self._build_segments(marks) for name, marks in self.etcd_marks.items()}
-        self.vault_segments = {
-            name: self._build_segments(readings.build_vault_marks(history))
-            for name, history in samples.group_by_component("vault").items()
-        }
+
+    def _read_probe[V](
+        self, probe: str, build_marks: Callable[[Sequence[ProbeSample]], Sequence[ProbeMark[V]]]
+    ) -> dict[str, list[ObservedSegment[V]]]:
+        """Return the segments that one kind of probe shows for each component."""
+        histories = self.samples.group_by_component(probe)
+        return {name: self._build_segments(build_marks(history)) for name, history in histories.items()}
 
     def _build_segments[V](self, marks: Sequence[ProbeMark[V]]) -> list[ObservedSegment[V]]:
         return build_segments(marks, max_gap_s=self.max_gap_s, end=self.end)
@@ -175,20 +173,13 @@ class _ObservedTimelineBuilder:
         """Yield the intervals of components whose state comes from a single probe."""
         slow_write_s = min(readings.SLOW_WRITE_S, self.samples.interval)
         overload_samples = self.samples.group_by_component("observer").get("observer", [])
-        for name, segments in self.machine_segments.items():
-            yield from self._build_intervals(name, segments)
-        readers = (
-            (
-                "kubernetes-api",
-                partial(
-                    readings.build_write_marks, slow_write_s=slow_write_s, overload_samples=overload_samples
-                ),
-            ),
-            ("management", readings.build_management_marks),
+        build_write_marks = partial(
+            readings.build_write_marks, slow_write_s=slow_write_s, overload_samples=overload_samples
         )
-        for kind, build_marks in readers:
-            for name, history in self.samples.group_by_component(kind).items():
-                yield from self._build_intervals(name, self._build_segments(build_marks(history)))
+        api = self._read_probe("kubernetes-api", build_write_marks)
+        omni = self._read_probe("management", readings.build_management_marks)
+        for name, segments in (*self.machine_segments.items(), *api.items(), *omni.items()):
+            yield from self._build_intervals(name, segments)
 
     def build_chain_intervals(self) -> Iterator[Interval]:
         """Yield the intervals of each chain workload, which combine the probes of all replicas of its Service."""
@@ -197,17 +188,27 @@ class _ObservedTimelineBuilder:
                 replica: self._build_segments(readings.build_chain_marks(history))
                 for replica, history in histories.items()
             }
-            yield from self._build_intervals(
-                name, replicas[name] if list(replicas) == [name] else self._combine_replicas(name, replicas)
-            )
+            if list(replicas) == [name]:
+                yield from self._build_intervals(name, replicas[name])
+            else:
+                yield from self._combine_replicas(name, replicas)
 
     def _combine_replicas(
         self, name: str, replicas: Mapping[str, Sequence[ObservedSegment[State]]]
-    ) -> list[ObservedSegment[State]]:
+    ) -> Iterator[Interval]:
         service = self._find_service(name)
         needed = service.needed if service else 1
-        segments = combine_segments(replicas, lambda _, states: evaluate_chain(states, needed))
-        return merge_short_segments(segments, self.samples.interval / 2)
+        return self._combine(name, replicas, lambda _, states: evaluate_chain(states, needed))
+
+    def _combine[V](
+        self,
+        component: str,
+        members: Mapping[str, Sequence[ObservedSegment[V]]],
+        evaluate: Callable[[float, Mapping[str, ObservedSegment[V] | None]], tuple[State | None, str]],
+    ) -> Iterator[Interval]:
+        """Return the intervals of a component whose state follows from those of its members."""
+        segments = merge_short_segments(combine_segments(members, evaluate), self.samples.interval / 2)
+        return self._build_intervals(component, segments)
 
     def _find_service(self, workload: str) -> ChainService | None:
         services = self.topology.platform.chain_services
@@ -225,37 +226,21 @@ class _ObservedTimelineBuilder:
 
     def build_group_intervals(self) -> Iterator[Interval]:
         """Yield the intervals of etcd, Vault and the mesh, which combine several probes."""
-        group = self._find_group("etcd")
-        if self.etcd_segments and group:
-            segments = combine_segments(
-                self.etcd_segments, lambda _, reports: evaluate_etcd(group, reports, self.member_names)
+        if etcd := self._find_group("etcd"):
+            yield from self._combine(
+                "etcd", self.etcd_segments, lambda _, reports: evaluate_etcd(etcd, reports, self.member_names)
             )
-            yield from self._build_intervals(
-                "etcd", merge_short_segments(segments, self.samples.interval / 2)
+        if vault := self._find_group("vault"):
+            yield from self._combine(
+                "vault", self.vault_segments, lambda _, pods: evaluate_vault(vault, pods)
             )
-        vault = self._find_group("vault")
-        if self.vault_segments and vault:
-            segments = combine_segments(
-                self.vault_segments, lambda _, reports: evaluate_vault(vault, reports)
-            )
-            yield from self._build_intervals(
-                "vault", merge_short_segments(segments, self.samples.interval / 2)
-            )
-        mesh_samples = self.samples.group_by_component("mesh")
-        if mesh_samples:
-            views = {
-                name: self._build_segments(readings.build_mesh_marks(history))
-                for name, history in mesh_samples.items()
-            }
-            segments = combine_segments(
-                views,
-                lambda time, reports: evaluate_mesh(
-                    self.topology, reports, frozenset(self.find_unresponsive_at(time))
-                ),
-            )
-            yield from self._build_intervals(
-                "mesh", merge_short_segments(segments, self.samples.interval / 2)
-            )
+        yield from self._combine(
+            "mesh",
+            self._read_probe("mesh", readings.build_mesh_marks),
+            lambda time, peers: evaluate_mesh(
+                self.topology, peers, frozenset(self.find_unresponsive_at(time))
+            ),
+        )
 
     def build_part_intervals(self) -> Iterator[Interval]:
         """Yield the intervals of individual etcd members and Vault servers."""
@@ -345,16 +330,8 @@ class _ObservedTimelineBuilder:
             *members.values(),
             *self.machine_segments.values(),
         )
-        boundaries = {
-            0.0,
-            self.end,
-            *(
-                time
-                for segments in histories
-                for segment in segments
-                for time in (segment.start, segment.end)
-            ),
-        }
+        times = (time for segment in chain(*histories) for time in (segment.start, segment.end))
+        boundaries = {0.0, self.end, *times}
         segments: list[ObservedSegment[int]] = []
         for start, end in pairwise(sorted(boundaries | {time for time, _ in voter_lists if time < self.end})):
             middle = (start + end) / 2
