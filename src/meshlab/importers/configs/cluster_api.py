@@ -106,7 +106,8 @@ class _ClusterApiReader:
         for manifest in (manifest for manifest in self.manifests if manifest.kind == "Cluster"):
             cluster_settings.name = cluster_settings.name or manifest.text("metadata", "name")
             for key in ("pods", "services"):
-                read_cidr(cluster_settings, manifest, key, "spec", "clusterNetwork", key, "cidrBlocks")
+                keys = ("spec", "clusterNetwork", key, "cidrBlocks")
+                read_cidr(cluster_settings, manifest, key, *keys)
         nodes = [
             node for manifest in self.manifests for node in self._read_machine_set(cluster_settings, manifest)
         ]

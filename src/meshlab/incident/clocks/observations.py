@@ -275,7 +275,9 @@ class ClockObservations:
                 yield from _link_concurrent(description, prompt)
                 continue
             for effect in (sighting for sighting in sightings if sighting.is_effect):
-                yield ReadingLink(cause.at, effect.at, 0.0, effect.within_s, PROOF, True, description)
+                yield ReadingLink(
+                    cause.at, effect.at, 0.0, effect.within_s, PROOF, lag=True, reason=description
+                )
         for (description, *_), sightings in self._concurrent_events.iter_shared():
             yield from _link_concurrent(description, [one for one in sightings if not one.repeated])
 

@@ -42,7 +42,7 @@ class OffsetBoundBuilder:
             other, _ = self._locate(ClockReading(clock, 0.0))
             if key != other:
                 measurement = ReadingLink(
-                    reading, reading, min_s - reading.resolution, max_s, PROOF, lag, reason
+                    reading, reading, min_s - reading.resolution, max_s, PROOF, lag=lag, reason=reason
                 )
                 yield OffsetBound(other, to_reading(position) + min_s, key, position, measurement)
         for reading, step_s in observations.steps:
@@ -70,7 +70,7 @@ class OffsetBoundBuilder:
         time_base = self._time_bases[reading.section.stream]
         before, after = self._histories[time_base.clock].locate_logged_step(reading, step_s)
         reason = f"its clock was stepped by {step_s:.3f} s"
-        link = ReadingLink(reading, reading, 0.0, 0.0, PROOF, False, reason)
+        link = ReadingLink(reading, reading, 0.0, 0.0, PROOF, lag=False, reason=reason)
         if not time_base.unknown:
             for position, offset_s in ((before, step_s), (after, 0.0)):
                 if math.isfinite(position):

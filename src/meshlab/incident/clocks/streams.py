@@ -248,7 +248,9 @@ class TimestampStream:
             name += "'"
         self.used_section_names.add(name)
         self._previous_section = self.sections[-1] if self.sections else None
-        self.current_section = TimestampSection(self, name, line, seconds, seconds, backward_jumps, rollovers)
+        self.current_section = TimestampSection(
+            self, name, line, seconds, seconds, backward_jumps=backward_jumps, rollovers=rollovers
+        )
         self.sections.append(self.current_section)
         self.next_split_at = (
             _MARCH_FIRST_TIMESTAMP if self.lacks == "year" and seconds < _MARCH_FIRST_TIMESTAMP else math.inf

@@ -147,7 +147,9 @@ class FileParser:
                 partial_line.text, partial_line.wrappers, partial_line.reader
             )
             first = partial_line.first_line
-            yield LocatedRecord(record, wrappers, reader, first.number, 1, first.offset, first.length)
+            yield LocatedRecord(
+                record, wrappers, reader, first.number, 1, offset=first.offset, length=first.length
+            )
 
     def _can_start_run(self) -> bool:
         """Return whether a fast-path line here is certain not to continue the pending record."""

@@ -165,8 +165,11 @@ _CTIME_PATTERN = re.compile(
 def parse_ctime(text: str) -> ParsedTimestamp | None:
     """Parse ``Tue Jul 14 08:09:05 2026``, with an optional time zone before or after the year."""
     match = _CTIME_PATTERN.match(text)
-    timestamp = match and make_zoneless_timestamp(*match.group(7, 1, 2, 3, 4, 5))
-    if match and timestamp and (match[6] or match[8]) in ("UTC", "GMT"):
+    if match is None:
+        return None
+    month, day, *time_of_day, zone, year, late_zone = match.groups()
+    timestamp = make_zoneless_timestamp(year, month, day, *time_of_day)
+    if timestamp and (zone or late_zone) in ("UTC", "GMT"):
         return timestamp._replace(lacks="")
     return timestamp
 

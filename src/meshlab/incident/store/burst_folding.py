@@ -54,8 +54,6 @@ class _Burst:
     count: int = 1
 
     def __str__(self) -> str:
-        return (
-            f" ({self.count} similar lines in {humanize_duration(self.last_time - self.first_time)})"
-            if self.count > 1
-            else ""
-        )
+        if self.count == 1:
+            return ""
+        return f" ({self.count} similar lines in {humanize_duration(self.last_time - self.first_time)})"

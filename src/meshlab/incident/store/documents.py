@@ -157,14 +157,8 @@ class DocumentReader:
                     self.skipped.append(rounded)
                 continue
             samples = list(zip(series.times.tolist(), values.tolist(), strict=True))
-            result.append(
-                {
-                    "metric": labels,
-                    "values": samples,
-                    "source": series,
-                    PER_SECOND_FIELD: series.unit == "requests/s",
-                }
-            )
+            is_rate = series.unit == "requests/s"
+            result.append({"metric": labels, "values": samples, "source": series, PER_SECOND_FIELD: is_rate})
         names = {entry["metric"]["__name__"] for entry in result}
         if names and not any(name == "ALERTS" or identify_metric(name).system for name in names):
             self.skipped.append(UnreadFile(source.name, UNKNOWN_METRIC))
@@ -238,13 +232,9 @@ def _find_rows(record: LogRecord, series: Series) -> tuple[int, LogRecord]:
     if record.timestamp is None or not series.sample_lines:
         return series.line, record
     time = record.timestamp.seconds
-    times = [
-        time - record.duration_s,
-        *(time + offset_s for offset_s in record.fields.get("offsets_s", [0.0])),
-    ]
-    indexes = series.times.searchsorted([time - _ROUNDING_S for time in times]).clip(
-        max=len(series.times) - 1
-    )
+    later_times = (time + offset_s for offset_s in record.fields.get("offsets_s", [0.0]))
+    times = [time - _ROUNDING_S for time in (time - record.duration_s, *later_times)]
+    indexes = series.times.searchsorted(times).clip(max=len(series.times) - 1)
     first, *later = (series.sample_lines[index] for index in indexes.tolist())
     return first, record._replace(fields={**record.fields, "sample_lines": later})
 

@@ -130,25 +130,22 @@ def commit_analysis(
     _keep_equal_spec(stage)
     is_statement_masked = STATEMENT_FILE not in checked and _mask_stored_statement(stage)
     names = stage.list_files()
-    replaceable = {name for name in names if name.startswith(f"{SOURCES}/")} | {
-        EDITS_FILE,
-        NOTES_FILE,
-        *checked,
-    }
+    copies = (name for name in names if name.startswith(f"{SOURCES}/"))
+    replaceable = {*copies, EDITS_FILE, NOTES_FILE, *checked}
     if is_statement_masked:
         replaceable.add(STATEMENT_FILE)
-    vouched: set[str] = set()
+    user_edited: set[str] = set()
     unedited: set[str] = set()
     if is_incident_folder(folder) and read_index(folder / FILES_INDEX).keys().isdisjoint(MARKER_FILES):
         # Until 0.7.0, there was no index. Only the files that users edit are worth a backup.
-        vouched = {TOPOLOGY_FILE, STATEMENT_FILE}
-        unedited = {name for name in names if name not in vouched}
+        user_edited = {TOPOLOGY_FILE, STATEMENT_FILE}
+        unedited = set(names) - user_edited
     written = commit_generated(
         stage,
         overwrite=overwrite,
         prune=False,
         shared=replaceable,
-        vouched=vouched,
+        vouched=user_edited,
         unedited=unedited,
         hint=hint,
     )

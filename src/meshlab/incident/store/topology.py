@@ -16,7 +16,12 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.base.parsing import parse_yaml_documents
 from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
-from meshlab.importers.configs.normalize import normalize_address, normalize_name, normalize_version
+from meshlab.importers.configs.normalize import (
+    normalize_address,
+    normalize_name,
+    normalize_version,
+    without_empty,
+)
 from meshlab.importers.configs.places import PLATFORMS, resolve_placement
 from meshlab.importers.defaults import complete
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec, check_machine_limit, merge
@@ -83,12 +88,8 @@ def derive_topology(
         for entry in groups
     }
     partial_spec = _add_talos_resources(ingested, _infer_from_snapshot(snapshot, voters.get("etcd", ())))
-    files = sorted(
-        {
-            re.sub(r"(?::\d+)?: Node .*", "", component.location)
-            for component in partial_spec.find_all(Machine)
-        }
-    )
+    locations = (machine.location for machine in partial_spec.find_all(Machine))
+    files = sorted({re.sub(r"(?::\d+)?: Node .*", "", location) for location in locations})
     basis = f"nodes are taken from {', '.join(files[:2])}, as they were at capture"
     if not _get_control_plane_names(partial_spec.components):
         partial_spec = merge([partial_spec, _infer_from_logs(ingested, voters.get("etcd", ()))])
@@ -102,19 +103,12 @@ def derive_topology(
         **_read_kubernetes_version(ingested),
         **partial_spec.versions,
     }
-    partial_spec = replace(
-        partial_spec,
-        components=components,
-        versions=versions,
-        gaps=(_INVENTORY_GAP_PREFIX + basis, *partial_spec.gaps),
-    )
+    gaps = (_INVENTORY_GAP_PREFIX + basis, *partial_spec.gaps)
+    partial_spec = replace(partial_spec, components=components, versions=versions, gaps=gaps)
+    name = partial_spec.name or normalize_name(snapshot.name) or provisional.name.partition(".")[0]
     try:
         check_machine_limit([len(partial_spec.find_all(Machine))], ORIGIN)
-        return build_valid_topology(
-            partial_spec,
-            partial_spec.name or normalize_name(snapshot.name) or provisional.name.partition(".")[0],
-            ORIGIN,
-        )
+        return build_valid_topology(partial_spec, name, ORIGIN)
     except InputError:  # A contradictory inventory must not prevent the diagnosis.
         return provisional
 
@@ -136,9 +130,8 @@ def collect_assumptions(topology: Topology) -> dict[str, list[str]]:
 
 
 def _make_machine(name: str, role: str, address: str, location: str, *caveats: str) -> PartialComponent:
-    return PartialComponent(
-        Machine, name, {"role": role, **({"address": address} if address else {})}, location, caveats
-    )
+    fields = {"role": role, **without_empty({"address": address})}
+    return PartialComponent(Machine, name, fields, location, caveats)
 
 
 def _get_control_plane_names(components: Iterable[PartialComponent]) -> set[str]:
@@ -233,13 +226,8 @@ def _convert_resource(kind: str, identity: str, spec: Mapping[str, Any], file: s
         machine = _make_machine(normalize_name(identity), role, next(iter(addresses), ""), file, *caveats)
         return PartialSpec((machine,), {"talos": version} if version else {}, field_locations={"talos": file})
     if kind == "SiderolinkStatuses" and spec.get("host"):
-        return PartialSpec(
-            (
-                PartialComponent(
-                    Orchestrator, "omni", {}, file, ("hosted: SideroLink is in use; assuming Omni",)
-                ),
-            )
-        )
+        gap = "hosted: SideroLink is in use; assuming Omni"
+        return PartialSpec((PartialComponent(Orchestrator, "omni", {}, file, (gap,)),))
     return PartialSpec(name=normalize_name(as_string(spec.get("clusterName"))) if kind == "Infos" else "")
 
 

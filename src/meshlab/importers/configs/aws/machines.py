@@ -158,7 +158,7 @@ def _import_instance(
     elif "public_ip" not in resource.values and subnets:  # not created yet, so the subnet decides
         fields["public_address"] = subnets[0].values.get("map_public_ip_on_launch") is True
     ids = {"instance": resource.text("id"), "address": public_ip, "hostname": resource.text("private_dns")}
-    return PartialComponent(c.Machine, normalize_name(name), fields, where, gaps, without_empty(ids))
+    return PartialComponent(c.Machine, normalize_name(name), fields, where, gaps, ids=without_empty(ids))
 
 
 def _import_scaling_group(

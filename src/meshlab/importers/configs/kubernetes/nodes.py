@@ -158,7 +158,7 @@ def _import_node(node: Record, implied_taints: set[str]) -> list[PartialComponen
         values["not_ready"] = not_ready
     gaps = ("disks: Kubernetes reports only the size of the system partition",) if disk else ()
     name, where = normalize_name(node.name), format_location(node)
-    return [*places, PartialComponent(components.Machine, name, values, where, gaps, without_empty(ids))]
+    return [*places, PartialComponent(components.Machine, name, values, where, gaps, ids=without_empty(ids))]
 
 
 def _resources(node: Record) -> dict[str, Any]:

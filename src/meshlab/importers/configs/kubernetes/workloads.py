@@ -89,7 +89,7 @@ def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponen
         kind = Workload if "role" in fields else Application
         ids = {"controller": normalize_name(draft.group.name), "profile": draft.profile}
         where, gaps = format_location(draft.group.source), tuple(dict.fromkeys(draft.gaps))
-        components.append(PartialComponent(kind, name, values, where, gaps, ids))
+        components.append(PartialComponent(kind, name, values, where, gaps, ids=ids))
     return components
 
 

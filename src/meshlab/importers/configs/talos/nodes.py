@@ -127,7 +127,9 @@ def _build_machine(node: ConfiguredNode) -> list[PartialComponent]:
             for address, place in config.vips.items()
         ]
     fields |= {**build_scheduling_fields(config), **placement, **node.extra_fields}
-    machine = PartialComponent(c.Machine, node.spec_name, fields, node.where, tuple(gaps), node.ids, has_name)
+    machine = PartialComponent(
+        c.Machine, node.spec_name, fields, node.where, tuple(gaps), ids=node.ids, has_explicit_name=has_name
+    )
     return [*places, machine]
 
 

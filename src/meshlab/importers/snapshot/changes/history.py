@@ -164,7 +164,7 @@ def _iter_node_changes(node: Record, events: Sequence[tuple[float, Record]]) -> 
             )
             since = unix_time(next(taints, {}).get("timeAdded")) or at
             undo = build_kubectl("uncordon", node.key) if node.get("spec", "unschedulable") else ""
-            yield ObjectChange(node.key, "cordon", since or None, "was cordoned", event.source, undo)
+            yield ObjectChange(node.key, "cordon", since or None, "was cordoned", event.source, undo=undo)
 
 
 def _iter_late_creation(service: Record, snapshot: Snapshot) -> Iterator[ObjectChange]:

@@ -77,9 +77,8 @@ def open_evidence(
         time=max(limits.time, requested.time),
     )
     inputs = [Path(path) for path in paths]
-    return EvidenceImporter(
-        inputs, folder, limits, divert, destination or folder, earlier or EarlierEvidence()
-    )
+    earlier = earlier or EarlierEvidence()
+    return EvidenceImporter(inputs, folder, limits, divert, destination or folder, earlier=earlier)
 
 
 class EvidenceImporter:

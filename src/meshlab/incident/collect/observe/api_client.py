@@ -242,12 +242,19 @@ class ApiProbeClient:
         error_response: ApiProbeResponse | None = None
         errors: list[str] = []
         unresponsive = False
+        send = partial(
+            self._send_to_endpoint,
+            method=method,
+            path=path,
+            body=body,
+            content_type=content_type,
+            headers=headers,
+        )
         while monotonic() < deadline:
             if untried_endpoints:
                 name = untried_endpoints.pop(0)
                 sent_at[name] = monotonic()
-                send = partial(self._send_to_endpoint, name, method, path, body, content_type, headers)
-                pending[self._executor.submit(send)] = name
+                pending[self._executor.submit(send, name)] = name
             wait_s = min(hedge_s if untried_endpoints else deadline - monotonic(), deadline - monotonic())
             done, _ = wait(pending, timeout=max(0.0, wait_s), return_when=FIRST_COMPLETED)
             for future in done:

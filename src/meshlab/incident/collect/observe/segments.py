@@ -127,7 +127,7 @@ def combine_segments[V, W](
         supporting = changed_segments or [segment for segment in current_segments.values() if segment]
         evidence = tuple(dict.fromkeys(segment.samples[0] for segment in supporting))
         uncertainty = uncertainty_by_boundary[start]
-        combined_segments.append(ObservedSegment(start, end, value, uncertainty, evidence, reason))
+        combined_segments.append(ObservedSegment(start, end, value, uncertainty, evidence, reason=reason))
     return merge_short_segments(combined_segments, 0.0)
 
 

@@ -192,7 +192,7 @@ def _convert_cloudtrail_event(
         parameters = as_mapping(record.get("requestParameters"))
         subject = next((str(parameters[key]) for key in _SUBJECT_PARAMETERS if key in parameters), "")
         text = f"{actor}: {name} {subject}".rstrip() + error_suffix
-        yield LogRecord(text, timestamp, level, "cloudtrail", subject, kind, fields)
+        yield LogRecord(text, timestamp, level, "cloudtrail", subject, kind=kind, fields=fields)
     if name in _TRANSITIONS and not error:
         fields["became"] = _TRANSITIONS[name]
     for instance, state in states.items():
@@ -283,7 +283,7 @@ def _parse_pasted_activity(text: str, instance: str) -> LogRecord:
     fields |= _classify_scaling_cause(text)
     timestamp = parse_iso_timestamp(decision[1]) if decision else None
     record = LogRecord(
-        " ".join(text.split()), timestamp, "notice", "autoscaling", instance, "instance", fields
+        " ".join(text.split()), timestamp, "notice", "autoscaling", instance, kind="instance", fields=fields
     )
     return record.continued_by(_CAUSE_LINE_PATTERN)
 

@@ -29,8 +29,6 @@ def parse_bare_error(text: str) -> LogRecord | None:
         return None
     classification = MESSAGE_CLASSIFIER.classify(text)
     classification = classification if classification.kind else GENERIC_ERROR_CLASSIFIER.classify(text)
-    level = "warning" if match["warns"] else "error"
     if match["last"]:
-        level = "critical"
-    kind = classification.kind or ("crash" if match["last"] else "")
-    return LogRecord(text, None, classification.severity or level, "", "", kind, classification.fields)
+        return classification._replace(kind=classification.kind or "crash").to_record(text, None, "critical")
+    return classification.to_record(text, None, "warning" if match["warns"] else "error")

@@ -27,7 +27,9 @@ class MessageClassification(NamedTuple):
         self, text: str, timestamp: ParsedTimestamp | None, level: str, program: str = "", subject: str = ""
     ) -> LogRecord:
         """Return the record of the message. `level` applies unless the classification overrides it."""
-        return LogRecord(text, timestamp, self.severity or level, program, subject, self.kind, self.fields)
+        return LogRecord(
+            text, timestamp, self.severity or level, program, subject, kind=self.kind, fields=self.fields
+        )
 
     def with_fields(self, fields: Mapping[str, Any]) -> MessageClassification:
         """Add the message's own fields. Those that the pattern extracted take precedence."""

@@ -184,7 +184,7 @@ class EtcdParser(LogParser):
         if kind not in ("", "slow") or fields or "{Name:" in message:
             return None
         level = level or normalize_level(item["level"])
-        shape = LineShape(self.name, "etcd", level, kind, timestamp, parse_iso_timestamp)
+        shape = LineShape(self.name, "etcd", level, kind, timestamp, parse_timestamp=parse_iso_timestamp)
         shape.number_starts = number_starts
         duration_key = next(filter(item.get, _DURATION_KEYS), None) if kind else None
         if duration_key:
@@ -313,7 +313,9 @@ def _make_record(
     duration = next(filter(None, map(fields.get, _DURATION_KEYS)), "")
     duration_s = parse_log_duration(str(duration)) or 0.0
     level = classification.severity or level
-    return LogRecord(full_text, timestamp, level, "etcd", "", classification.kind, fields, duration_s)
+    return LogRecord(
+        full_text, timestamp, level, "etcd", kind=classification.kind, fields=fields, duration_s=duration_s
+    )
 
 
 def _parse_membership_change(text: str, fields: Mapping[str, Any]) -> dict[str, Any]:

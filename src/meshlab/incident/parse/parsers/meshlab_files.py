@@ -107,7 +107,9 @@ class MeshlabFileParser(LogParser):
             return LogRecord(text, timestamp, level, "meshlab", component, duration_s=duration_s)
         if probe == "etcd" and as_mapping(answer).get("member_id"):
             fields |= {"member": as_mapping(answer)["member_id"], "node": component}
-        return LogRecord(text, timestamp, level, "meshlab", component, "sample", fields, duration_s)
+        return LogRecord(
+            text, timestamp, level, "meshlab", component, kind="sample", fields=fields, duration_s=duration_s
+        )
 
     def _track_change(self, probe: str, component: str, outcome: str, answer: Item) -> bool:
         """Store a sample and return whether it differs from the previous one. Only some samples have a boot ID."""

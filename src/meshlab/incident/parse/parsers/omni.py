@@ -213,4 +213,4 @@ def _parse_audit_event(item: Item) -> LogRecord:
         change_kind = "deleted" if kind in ("destroy", "teardown") else "change"
     text = f"{actor}: {kind} {resource_type.split('.')[0]} {name}"
     level = "warning" if change_kind == "deleted" else "info"
-    return LogRecord(text, timestamp, level, "omni-audit", "", change_kind, fields)
+    return LogRecord(text, timestamp, level, "omni-audit", kind=change_kind, fields=fields)

@@ -17,12 +17,12 @@ from typing import TYPE_CHECKING, Any
 from meshlab.base.parsing.coercion import as_mapping, as_mappings
 from meshlab.base.units import humanize_duration
 from meshlab.incident.parse.parsers.alerts import get_subject, make_alert_record, parse_alerts
-from meshlab.incident.parse.parsers.chains.metrics import parse_chain_series
 from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord
 from meshlab.incident.parse.parsers.metric_shifts import parse_shifts
 from meshlab.incident.parse.parsers.pagerduty import parse_page_payload
 from meshlab.incident.parse.shifts import select_finite
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_iso_timestamp
+from meshlab.model.profiles import CHAINS
 from meshlab.model.tables.metrics import identify_metric
 
 if TYPE_CHECKING:
@@ -205,7 +205,7 @@ def _parse_series(entry: Mapping[str, Any]) -> Iterator[LogRecord]:
     if metric.is_progress:
         # A count of one type of peers, such as the trusted ones, is often zero.
         if labels.get("type", "all") in ("all", "total"):
-            yield from parse_chain_series(template, *select_finite(times, values))
+            yield from _keep_chain_samples(template, *select_finite(times, values))
     elif metric.condition != "rises" and "le" not in labels and not np.isin(values, (0, 1)).all():
         yield from parse_shifts(template, labels, *select_finite(times, values))
 
@@ -272,7 +272,16 @@ def _make_gap_record(labels: Mapping[str, str], begin: float, end: float, step: 
     )
     fields = {**_make_series_fields(labels), "missing_s": end - begin, "step_s": step}
     timestamp = ParsedTimestamp(end, 1e-3)
-    return LogRecord(text, timestamp, "notice", "prometheus", get_subject(labels), "gap", fields, end - begin)
+    return LogRecord(
+        text,
+        timestamp,
+        "notice",
+        "prometheus",
+        get_subject(labels),
+        kind="gap",
+        fields=fields,
+        duration_s=end - begin,
+    )
 
 
 def _make_segment_record(
@@ -334,7 +343,7 @@ def _parse_target(entry: Mapping[str, Any]) -> LogRecord:
     text = f"Prometheus scrapes {subject}" if healthy else f"Prometheus could not scrape {subject}: {error}"
     kind, level = ("healthy", "info") if healthy else ("unhealthy", "warning")
     timestamp = parse_iso_timestamp(str(entry.get("lastScrape", "")))
-    return LogRecord(text, timestamp, level, "prometheus", subject, kind, {"error": error})
+    return LogRecord(text, timestamp, level, "prometheus", subject, kind=kind, fields={"error": error})
 
 
 def _parse_value(text: str) -> float:
@@ -358,3 +367,22 @@ def _format_series(labels: Mapping[str, Any]) -> str:
     """Format a series as a PromQL selector."""
     label_text = ", ".join(f'{key}="{value}"' for key, value in labels.items() if key != "__name__")
     return _get_metric_name(labels) + (f"{{{label_text}}}" if label_text else "") or "a series"
+
+
+def _keep_chain_samples(template: LogRecord, times: np.ndarray, values: np.ndarray) -> Iterator[LogRecord]:
+    """Yield one record with all samples of a chain node's height, lag or peers, from which its states are derived."""
+    if not len(times):
+        return
+    metric, series = identify_metric(template.fields["metric"]), template.fields["series"]
+    samples = {"offsets_s": (times - times[0]).tolist(), "values": (values * metric.scale).tolist()}
+    yield template._replace(
+        text=f"{series} went from {values[0]:.12g} to {values[-1]:.12g}",
+        timestamp=ParsedTimestamp(float(times[0]), 1e-3),
+        fields={
+            "series": series,
+            "chain": metric.system,
+            "quantity": metric.quantity,
+            "is_consensus": metric.program in CHAINS[metric.system].consensus_programs,
+            **samples,
+        },
+    )

@@ -176,7 +176,9 @@ class TalosParser(LogParser):
             version = str(server["Tag"])
             node = str(server.get("NODE", ""))
             fields = {"version": version}
-            return (LogRecord(f"runs Talos {version}", None, "info", "talos", node, "state", fields),)
+            return (
+                LogRecord(f"runs Talos {version}", None, "info", "talos", node, kind="state", fields=fields),
+            )
         return None
 
     def parse_row(self, cells: Mapping[str, str]) -> LogRecord | None:
@@ -237,7 +239,9 @@ def _parse_message(
     done_match = _TASK_DONE_PATTERN.match(message)
     if done_match:
         duration_s = parse_log_duration(done_match[3]) or 0.0
-        return LogRecord(message, timestamp, "info", "talos", "", "", {"step": done_match[1]}, duration_s)
+        return LogRecord(
+            message, timestamp, "info", "talos", fields={"step": done_match[1]}, duration_s=duration_s
+        )
     sequence_match = _SEQUENCE_STATUS_PATTERN.match(message)
     if sequence_match:
         if sequence_match[2]:
@@ -262,7 +266,8 @@ def _parse_message(
         fields["self"] = node[1]
     severity = message_classification.severity or ("warning" if error and level == "info" else level)
     full_text = message if error in message else f"{message}: {error}"
-    if details := omit_keys(fields, "component", "error", "self", "ready", *message_classification.fields):
+    hidden = ("component", "error", "self", "ready", *message_classification.fields)
+    if details := omit_keys(fields, *hidden):
         full_text += f", {format_plain(details)}"
     return LogRecord(full_text, timestamp, severity, "talos", "", kind, fields)
 
@@ -382,7 +387,9 @@ def _parse_wireguard(text: str, match: re.Match[str]) -> LogRecord:
     attributes = {pair[0]: pair[1] for pair in lines if len(pair) == 2 and "key" not in pair[0]}
     if match[1]:
         summary = f"interface {match[1]}: {format_plain(attributes)}"
-        return LogRecord(summary, None, "info", "wireguard", "", "state", {"link": match[1], **attributes})
+        return LogRecord(
+            summary, None, "info", "wireguard", kind="state", fields={"link": match[1], **attributes}
+        )
     handshake = attributes.get("latest handshake", "")
     age_s = 0.0 if handshake.startswith("Now") else parse_spelled_duration(handshake)
     state = "up" if age_s is not None and age_s < PEER_DOWN_S else "down"
@@ -394,7 +401,7 @@ def _parse_wireguard(text: str, match: re.Match[str]) -> LogRecord:
     full_text = f"tunnel to {match[2]}: {state}, {handshake_text}, {received} B received, {sent} B sent"
     level = "info" if state == "up" else "warning"
     full_text += f", endpoint {endpoint or 'unknown'}"
-    message = LogRecord(full_text, None, level, "wireguard", "", "mesh", fields)
+    message = LogRecord(full_text, None, level, "wireguard", kind="mesh", fields=fields)
     peer = system_record("KubeSpanPeer", match[2], Health(state, state), "", wireguard=True)
     return with_state(message, peer, age=age_s)
 

@@ -480,4 +480,4 @@ def _parse_autopilot_state(state: Mapping[str, Any]) -> Iterator[LogRecord]:
             details = f"{name} is {health}, {server_fields['status']}, at {server_fields['address']}"
             details += f", last contact {attributes.get('lastcontact') or 'never'}"
             level = "info" if server_healthy else "warning"
-            yield LogRecord(details, None, level, "vault", str(name), health, server_fields)
+            yield LogRecord(details, None, level, "vault", str(name), kind=health, fields=server_fields)

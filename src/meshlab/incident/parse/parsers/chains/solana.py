@@ -95,7 +95,9 @@ def _parse_log_line(timestamp: str, level: str, module: str, text: str) -> LogRe
     # A placeholder for a message that starts on the next line.
     text = text or "what stands below"
     time, level = parse_iso_timestamp(timestamp), severity or normalize_level(level)
-    return LogRecord(text, time, level, program, "", kind, fields, duration_s, continuation=continuation)
+    return LogRecord(
+        text, time, level, program, kind=kind, fields=fields, duration_s=duration_s, continuation=continuation
+    )
 
 
 def _parse_panic(thread: str, body: str) -> LogRecord:
@@ -175,7 +177,7 @@ def _parse_rpc_result(result: Mapping[str, Any]) -> LogRecord | None:
         text = f"response at slot {fields['slot']}"
     else:
         return None
-    return LogRecord(text, None, "info", "solana", "", "state", fields)
+    return LogRecord(text, None, "info", "solana", kind="state", fields=fields)
 
 
 PARSER = SolanaParser()

@@ -82,7 +82,9 @@ def _make_record(timestamp: ParsedTimestamp | None, level: str, text: str) -> Lo
         fields = {**fields, "limit": limit_name}
     # The fallback is a placeholder for a message that starts on the next line.
     text = _STACK_FRAME_PATTERN.sub("", text) or "what stands below"
-    return LogRecord(text, timestamp, severity or level, "tron", "", kind, fields, continuation=_CONTINUATION)
+    return LogRecord(
+        text, timestamp, severity or level, "tron", kind=kind, fields=fields, continuation=_CONTINUATION
+    )
 
 
 def _parse_peer_stats(timestamp: ParsedTimestamp | None, stats: re.Match[str], message: str) -> LogRecord:

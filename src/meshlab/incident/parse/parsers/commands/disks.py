@@ -99,7 +99,9 @@ def parse_free(text: str) -> LogRecord | None:
         elif total_size:
             fields["swap_used_percent"] = round(100 * parse_size(used) / total_size, 1)
     summary = f"memory: {_format_numbers(fields) or 'see below'}"
-    return LogRecord(summary, None, "info", "free", "", "sample", fields, continuation=_FREE_CONTINUATION)
+    return LogRecord(
+        summary, None, "info", "free", kind="sample", fields=fields, continuation=_FREE_CONTINUATION
+    )
 
 
 def parse_size(text: str) -> float:
@@ -148,7 +150,9 @@ def parse_smart(text: str) -> LogRecord | None:
     device, program = (nvme[1], "nvme") if nvme else ("", "smartctl")
     continuation = _NVME_CONTINUATION if nvme else _SMART_CONTINUATION
     summary = f"the disk: {details or 'see below'}"
-    return LogRecord(summary, timestamp, level, program, device, kind, fields, continuation=continuation)
+    return LogRecord(
+        summary, timestamp, level, program, device, kind=kind, fields=fields, continuation=continuation
+    )
 
 
 def parse_fio(text: str) -> LogRecord | None:
@@ -166,7 +170,9 @@ def parse_fio(text: str) -> LogRecord | None:
     is_slow = float(fields.get("sync_p99_s", 0)) > 0.01
     kind, level = ("slow-disk", "warning") if is_slow else ("sample", "info")
     summary = f"fio's job {match['job']}: {_format_numbers(omit_keys(fields, 'job'))}"
-    return LogRecord(summary, parse_ctime(match["when"]), level, "fio", match["job"], kind, fields)
+    return LogRecord(
+        summary, parse_ctime(match["when"]), level, "fio", match["job"], kind=kind, fields=fields
+    )
 
 
 def _format_numbers(fields: Mapping[str, float]) -> str:

@@ -100,7 +100,7 @@ def parse_link(text: str) -> LogRecord | None:
         kind = "link" if "DOWN" in link_state else "state"
         link_fields = {"interface": name, "state": link_state, "addresses": brief_match[3] or ""}
         summary = f"{name} is {link_state} {brief_match[3] or ''}".strip()
-        return LogRecord(summary, None, "info", "ip", name, kind, link_fields)
+        return LogRecord(summary, None, "info", "ip", name, kind=kind, fields=link_fields)
     return None
 
 
@@ -120,7 +120,7 @@ def parse_packet(text: str) -> LogRecord | None:
     fields = {"source": endpoints[1], "target": endpoints[2]} if endpoints else {}
     if too_big := _PACKET_TOO_BIG_PATTERN.search(description):
         fields |= {"mtu": int(too_big[1]), "passed": False}
-        return LogRecord(description, timestamp, "warning", "tcpdump", "", "mtu", fields)
+        return LogRecord(description, timestamp, "warning", "tcpdump", kind="mtu", fields=fields)
     exchange = _REQUEST_OR_REPLY.search(description) if endpoints else None
     if endpoints and exchange and exchange.lastgroup:
         protocol = next(name for name in ("wireguard", "tcp", "icmp") if exchange[name])
@@ -165,7 +165,7 @@ def parse_firewall_rule(text: str) -> LogRecord | None:
 
 def _make_firewall_record(text: str, has_blocked: bool, fields: Item) -> LogRecord:
     kind, level = ("blocked", "warning") if has_blocked else ("", "info")
-    return LogRecord(text, None, level, "filter", "", kind, fields)
+    return LogRecord(text, None, level, "filter", kind=kind, fields=fields)
 
 
 def _parse_count(text: str | None) -> int:

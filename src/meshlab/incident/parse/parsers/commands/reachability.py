@@ -149,7 +149,7 @@ def parse_traceroute(text: str) -> LogRecord | None:
         summary = (
             f"{match[2]} is not reached: the last that answers is {last_hop.split('  ')[0]}, hop {number}"
         )
-    record = LogRecord(summary, None, level, "traceroute", match[2], kind, fields)
+    record = LogRecord(summary, None, level, "traceroute", match[2], kind=kind, fields=fields)
     return record.continued_by(_TRACEROUTE_CONTINUATION)
 
 
@@ -162,7 +162,7 @@ def parse_tracepath(text: str) -> LogRecord | None:
     fields = {"passed": reached, **({"mtu": min(sizes)} if sizes else {})}
     summary = f"the path has MTU {min(sizes)}" if sizes else "a path"
     summary += ", destination reached" if reached else ""
-    record = LogRecord(summary, None, "info", "tracepath", "", "mtu" if sizes else "", fields)
+    record = LogRecord(summary, None, "info", "tracepath", kind="mtu" if sizes else "", fields=fields)
     return record.continued_by(_TRACEPATH_CONTINUATION)
 
 

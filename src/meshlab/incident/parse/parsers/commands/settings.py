@@ -30,7 +30,7 @@ def parse_setting(text: str) -> LogRecord | None:
         value = match[2].strip()
         fields = {"limit": name, "current": int(value) if re.fullmatch(r"\d{1,18}", value) else value}
         kind = "state" if name in _RELEVANT_SYSCTLS else ""
-        return LogRecord(f"{name} is {value}", None, "info", "sysctl", "", kind, fields)
+        return LogRecord(f"{name} is {value}", None, "info", "sysctl", kind=kind, fields=fields)
     match = _ULIMIT_LINE_PATTERN.match(text)
     if match:
         fields = {"limit": match[1], "current": int(match[2]) if match[2].isdigit() else match[2]}

@@ -31,6 +31,7 @@ from meshlab.incident.parse.timestamps import (
 _SEVERITIES = ("critical", "critical", "critical", "error", "warning", "notice", "info", "debug")
 """The level for each syslog severity, from 0 (emerg) to 7 (debug)."""
 _JOURNAL_FIELDS = {"_BOOT_ID": "boot", "_SYSTEMD_UNIT": "unit", "UNIT": "unit", "CONTAINER_NAME": "container"}
+_TIME_GROUPS = ("hour", "minute", "second")
 
 _HOST = r"(?P<host>[\w.%-]+|<[\w -]{1,30}>|[\da-fA-F]*:[\da-fA-F:.]+)"
 _PROGRAM = r"(?P<program>[^\s:\[\]]+)"
@@ -126,12 +127,12 @@ def _parse_short_format(text: str) -> LogRecord | None:
     match = _SHORT_FORMAT_PATTERN.match(text)
     if match is None:
         return None
-    timestamp = make_yearless_timestamp(*match.group("month", "day", "hour", "minute", "second", "fraction"))
+    timestamp = make_yearless_timestamp(*match.group("month", "day", *_TIME_GROUPS, "fraction"))
     if timestamp is None:
         return None
     pid: Mapping[str, Any] = {"pid": int(match["pid"])} if match["pid"] else NO_FIELDS
     level, host = _parse_priority(match["priority"]), match["host"] or match["only"] or ""
-    return make_host_record(match["program"] or "syslog", match["text"], timestamp, level, host, pid)
+    return make_host_record(match["program"] or "syslog", match["text"], timestamp, level, host, fields=pid)
 
 
 def _parse_program_prefix(text: str) -> LogRecord | None:
@@ -190,7 +191,7 @@ def _parse_dmesg_dated(text: str) -> LogRecord | None:
         return None
     if match["iso"]:
         return _make_kernel_record(match["iso_text"], parse_iso_timestamp(match["iso"]), "", "", NO_FIELDS)
-    timestamp = make_zoneless_timestamp(*match.group("year", "month", "day", "hour", "minute", "second"))
+    timestamp = make_zoneless_timestamp(*match.group("year", "month", "day", *_TIME_GROUPS))
     return _make_kernel_record(match["text"], timestamp, "", "", NO_FIELDS) if timestamp else None
 
 

@@ -96,7 +96,16 @@ def parse_audit_entry(item: Item) -> LogRecord:
     }
     timestamp, subject = completed or received_at, format_subject(singular, name)
     fields = omit_empty(candidates)
-    return LogRecord(text, timestamp, level, "kube-apiserver", subject, kind, fields, max(duration_s, 0.0))
+    return LogRecord(
+        text,
+        timestamp,
+        level,
+        "kube-apiserver",
+        subject,
+        kind=kind,
+        fields=fields,
+        duration_s=max(duration_s, 0.0),
+    )
 
 
 def _classify_request(verb: str, resource: str, subresource: str) -> str:

@@ -114,7 +114,9 @@ def make_event_record(
     if isinstance(count, int) and count > 1:
         text += f" ({count} times)"
     level = level or ("warning" if warning else "info")
-    return LogRecord(text, timestamp, level, actor, format_subject(kind, name), event_kind, event_fields)
+    return LogRecord(
+        text, timestamp, level, actor, format_subject(kind, name), kind=event_kind, fields=event_fields
+    )
 
 
 def parse_event_object(item: Item) -> Iterator[LogRecord]:

@@ -33,9 +33,10 @@ def parse_kubernetes_time(value: object) -> ParsedTimestamp | None:
     match = _DESCRIBE_TIMESTAMP.match(text)
     if match is None:
         return parse_go_timestamp(text)
-    local = make_zoneless_timestamp(*match.group(3, 2, 1, 4, 5, 6))
-    zone = 0.0 if match[7] == "GMT" else parse_utc_offset(match[7])
-    return local and ParsedTimestamp(local.seconds - zone, 1.0)
+    day, month, year, *time_of_day, zone = match.groups()
+    local = make_zoneless_timestamp(year, month, day, *time_of_day)
+    offset_s = 0.0 if zone == "GMT" else parse_utc_offset(zone)
+    return local and ParsedTimestamp(local.seconds - offset_s, 1.0)
 
 
 def parse_integer(value: object) -> int | None:

@@ -126,7 +126,9 @@ def detect_shape(text: str, reader: str) -> LineShape | None:
 
 def _parse_timestamp(text: str) -> ParsedTimestamp | None:
     """Parse the timestamp at the start of a klog line."""
-    return make_yearless_timestamp(text[1:3], text[3:5], text[6:8], text[9:11], text[12:14], text[15:21])
+    return make_yearless_timestamp(
+        text[1:3], text[3:5], text[6:8], text[9:11], text[12:14], fraction=text[15:21]
+    )
 
 
 def parse_console_line(text: str) -> LogRecord | None:
@@ -230,7 +232,16 @@ def _make_record(
     values = {**fields, **classification.fields}
     duration_s = parse_log_duration(str(values.pop("took", ""))) or 0.0
     kind, level = classification.kind, classification.severity or level
-    return LogRecord(full_text, timestamp, level, program, _get_subject(values), kind, values, duration_s)
+    return LogRecord(
+        full_text,
+        timestamp,
+        level,
+        program,
+        _get_subject(values),
+        kind=kind,
+        fields=values,
+        duration_s=duration_s,
+    )
 
 
 def _classify(full_text: str, fields: Mapping[str, Any], level: str) -> MessageClassification:

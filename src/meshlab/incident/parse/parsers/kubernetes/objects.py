@@ -104,7 +104,7 @@ def parse_watch_event(change: str, item: Item) -> Iterable[LogRecord] | None:
     kind = str(item.get("kind", ""))
     name = str(get_mapping(item, "metadata").get("name", ""))
     text = f"{kind.lower()} {name} was deleted"
-    return (LogRecord(text, None, "notice", "kubectl", format_subject(kind, name), "deleted"),)
+    return (LogRecord(text, None, "notice", "kubectl", format_subject(kind, name), kind="deleted"),)
 
 
 def _convert_pod(pod: Record) -> Iterator[LogRecord]:
@@ -150,7 +150,7 @@ def _convert_pod(pod: Record) -> Iterator[LogRecord]:
     if deadline := parse_kubernetes_time(meta.get("deletionTimestamp")):
         timestamp = ParsedTimestamp(deadline.seconds - grace_s, deadline.resolution)
         text = f"pod {name} was to be deleted within {grace_s} s"
-        yield LogRecord(text, timestamp, "notice", "kube-apiserver", subject, "deleted", fields)
+        yield LogRecord(text, timestamp, "notice", "kube-apiserver", subject, kind="deleted", fields=fields)
 
 
 def _convert_termination(
@@ -172,7 +172,7 @@ def _convert_termination(
     finished_at = parse_kubernetes_time(terminated.get("finishedAt"))
     runtime = {"ran": finished_at.seconds - started_at.seconds} if started_at and finished_at else {}
     fields = {**fields, "container": container, "code": code, "reason": reason, **runtime}
-    return LogRecord(text, finished_at, level, "kubelet", subject, kind, fields)
+    return LogRecord(text, finished_at, level, "kubelet", subject, kind=kind, fields=fields)
 
 
 def _convert_node(node: Record) -> Iterator[LogRecord]:
@@ -250,7 +250,7 @@ def _convert_generic(kind: str, meta: Item, status: Item) -> Iterator[LogRecord]
     details += [f"{key} {value}" for key, value in counts.items() if key != "observedGeneration"]
     text = f"{kind.lower()} {name}: {', '.join(details) or 'exists'}"
     fields = _make_fields(meta, **{**counts, "phase": phase})
-    yield LogRecord(text, None, "info", "kubectl", format_subject(kind, name), "state", fields)
+    yield LogRecord(text, None, "info", "kubectl", format_subject(kind, name), kind="state", fields=fields)
     yield from _convert_conditions(kind, name, status)
 
 

@@ -98,7 +98,7 @@ def _parse_pod_row(pod: Record, cells: Mapping[str, str], fields: dict[str, Any]
         }
     text = f"pod {pod.name}: {status}, {ready} of {containers} ready, {cells['restarts']} restarts"
     level = get_pod_level(pod) if kind == "state" else "error"
-    return LogRecord(text, None, level, "kubectl", format_subject("Pod", pod.name), kind, fields)
+    return LogRecord(text, None, level, "kubectl", format_subject("Pod", pod.name), kind=kind, fields=fields)
 
 
 def _parse_component_row(name: str, cells: Mapping[str, str]) -> LogRecord:
@@ -108,7 +108,7 @@ def _parse_component_row(name: str, cells: Mapping[str, str]) -> LogRecord:
     failure = GENERIC_ERROR_CLASSIFIER.classify(cells["message"]) if not healthy else UNCLASSIFIED
     failure_fields = {**failure.fields, "failure": failure.kind} if failure.kind else {}
     fields = {**cells, "ready": healthy, **failure_fields}
-    return LogRecord(f"{name}: {_format_cells(cells)}", None, level, "kubectl", "", kind, fields)
+    return LogRecord(f"{name}: {_format_cells(cells)}", None, level, "kubectl", kind=kind, fields=fields)
 
 
 def parse_health_check(text: str) -> LogRecord | None:
@@ -127,7 +127,7 @@ def parse_kubectl_message(text: str) -> LogRecord | None:
         return LogRecord(text, None, "info", "kubectl")
     if text.endswith((" check passed", " check failed")) and text[:6] in ("health", "readyz", "livez "):
         kind, level = ("healthy", "info") if text.endswith("passed") else ("unhealthy", "error")
-        return LogRecord(text, None, level, "kube-apiserver", "", kind)
+        return LogRecord(text, None, level, "kube-apiserver", kind=kind)
     if first_character in "ETUNeWF" and (match := _ERROR_OR_WARNING.match(text)):
         classification = GENERIC_ERROR_CLASSIFIER.classify(text)
         fields = {**classification.fields, **omit_empty(match.groupdict())}
@@ -142,13 +142,15 @@ def parse_kubectl_message(text: str) -> LogRecord | None:
         return None
     if match["evicted"]:
         subject = format_subject("Pod", match["evicted"].rsplit("/", 1)[-1])
-        return LogRecord(text, None, "notice", "kubectl", subject, "evicted")
+        return LogRecord(text, None, "notice", "kubectl", subject, kind="evicted")
     kind = match["kind"] or match["kind2"]
     name = match["name"] or match["name2"]
     action = match["did"]
     event_kind = "" if action in ("unchanged", "condition met") else _KIND_BY_ACTION.get(action, "change")
     level = "notice" if event_kind else "info"
-    return LogRecord(text, None, level, "kubectl", format_subject(kind, name), event_kind, {"did": action})
+    return LogRecord(
+        text, None, level, "kubectl", format_subject(kind, name), kind=event_kind, fields={"did": action}
+    )
 
 
 def _format_cells(cells: Mapping[str, str]) -> str:

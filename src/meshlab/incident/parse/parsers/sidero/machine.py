@@ -73,7 +73,9 @@ def make_machine_event(
     fields = {"event": name, "event_id": event_id, "actor": actor, **classification.fields}
     actor_suffix = f", asked for by {actor}" if actor else ""
     text = _describe_event(name, data, fields) + actor_suffix
-    return LogRecord(text, timestamp, classification.severity, "talos", machine, classification.kind, fields)
+    return LogRecord(
+        text, timestamp, classification.severity, "talos", machine, kind=classification.kind, fields=fields
+    )
 
 
 def _describe_event(name: str, data: Mapping[str, Any], fields: Mapping[str, Any]) -> str:

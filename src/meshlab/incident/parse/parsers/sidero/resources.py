@@ -94,6 +94,7 @@ _FIELD_BY_HEADING = {
     "healthunknown": "unknown",
 }
 """Table headings that differ from the field name."""
+_COMMON_COLUMNS = ("node", "*", "namespace", "type", "id", "version")
 _HOSTNAME_LABEL = "omni.sidero.dev/hostname"
 _CLUSTER_LABEL = "omni.sidero.dev/cluster"
 
@@ -127,7 +128,7 @@ def parse_resource(item: Item, domain: str) -> LogRecord | None:
 
 def parse_resource_row(cells: Mapping[str, str], program: str) -> LogRecord:
     """Parse a row of ``get``: namespace, type, ID and version, then type-specific columns."""
-    specific_cells = omit_keys(cells, "node", "*", "namespace", "type", "id", "version")
+    specific_cells = omit_keys(cells, *_COMMON_COLUMNS)
     spec = {
         _FIELD_BY_HEADING.get(key, key): _parse_cell(value)
         for key, value in normalize_keys(specific_cells).items()
@@ -238,9 +239,9 @@ def _make_adjtime_record(
     details = ", ".join(
         f"{key} {fields[key]:g} s" for key in ("offset", "maxerror", "esterror") if key in fields
     )
-    level = "warning" if synced is False else "info"
-    text = f"the clock is {'not ' * (synced is False)}synchronised: {details}"
-    return LogRecord(text, changed_at, level, "talos", node, "clock", fields)
+    level, state = ("warning", "not synchronised") if synced is False else ("info", "synchronised")
+    text = f"the clock is {state}: {details}"
+    return LogRecord(text, changed_at, level, "talos", node, kind="clock", fields=fields)
 
 
 def singularize(kind: str) -> str:

@@ -64,7 +64,9 @@ def parse_service_details(item: Item) -> Iterator[LogRecord]:
             message = _AGE_SUFFIX_PATTERN.sub("", match[2]).rstrip()
             kind, level, fields = classify_service_state(name, match[1], message)
             text = f"{name} is {match[1]}: {match[2]}"
-            yield LogRecord(text, None, level, "talos", node, kind, {**fields, "ago": _parse_age(line)})
+            yield LogRecord(
+                text, None, level, "talos", node, kind=kind, fields={**fields, "ago": _parse_age(line)}
+            )
 
 
 def _parse_service_row(cells: Mapping[str, str]) -> LogRecord:
@@ -105,7 +107,7 @@ def _parse_time_row(cells: Mapping[str, str]) -> LogRecord | None:
     direction = "ahead of" if offset_s > 0 else "behind"
     text = f"the clock is {abs(offset_s):.6g} s {direction} {server or 'the time server'}"
     level = "warning" if abs(offset_s) >= 1 else "info"
-    return LogRecord(text, node_time, level, "talos", cells.get("node", ""), "clock", fields)
+    return LogRecord(text, node_time, level, "talos", cells.get("node", ""), kind="clock", fields=fields)
 
 
 def _parse_event_row(cells: Mapping[str, str]) -> LogRecord:
