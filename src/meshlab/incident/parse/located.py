@@ -52,11 +52,9 @@ class LocatedRecord(NamedTuple):
 
     def parse_fully(self) -> LogRecord:
         """Return the complete record, including its message and fields."""
-        return (
-            self.record
-            if self.deferred_parser is None
-            else parse_deferred_text(self.deferred_parser, self.record.text)
-        )
+        if self.deferred_parser is None:
+            return self.record
+        return parse_deferred_text(self.deferred_parser, self.record.text)
 
 
 def parse_deferred_bytes(reader: LogParser, line: bytes, number: int) -> LogRecord:

@@ -136,11 +136,8 @@ class NameResolver:
             self_names.append(str(fields["member"]))
         if self_names:
             self._observe_self_names(self_names, machine.rpartition("/")[2] or file_owner, file)
-        if (
-            record.program == "omni"
-            and fields.get("resource") in _OMNI_MACHINE_RESOURCES
-            and fields.get("id")
-        ):
+        is_omni_machine = record.program == "omni" and fields.get("resource") in _OMNI_MACHINE_RESOURCES
+        if is_omni_machine and fields.get("id"):
             self._merge([record.subject, str(fields["id"])])
         if record.kind:
             self._observe_alias_fields(fields)
@@ -160,13 +157,9 @@ class NameResolver:
             self.pod_nodes[name] = str(fields["node"])
         elif resource == "Nodename" and machine and fields.get("nodename"):
             self._node_names[machine] = str(fields["nodename"])
-        elif (
-            resource == "HostnameStatus"
-            and machine
-            and fields.get("hostname")
-            and self._rank_identifier(machine)
-        ):
-            self._node_names.setdefault(machine, str(fields["hostname"]))
+        elif resource == "HostnameStatus" and machine and fields.get("hostname"):
+            if self._rank_identifier(machine):
+                self._node_names.setdefault(machine, str(fields["hostname"]))
         elif resource == "Member" and isinstance(addresses := fields.get("addresses"), list) and addresses:
             name = str(fields["id"])
             self._member_addresses[name] = str(addresses[0])
@@ -176,12 +169,8 @@ class NameResolver:
 
     def static_pod_node(self, pod: str) -> str:
         """Return the node of a control-plane static pod, or an empty string for any other pod."""
-        static_pod_match = _STATIC_POD_PATTERN.fullmatch(pod)
-        return (
-            static_pod_match[1]
-            if static_pod_match and self.pod_nodes.get(pod, static_pod_match[1]) == static_pod_match[1]
-            else ""
-        )
+        node = _parse_static_pod(pod)
+        return node if self.pod_nodes.get(pod, node) == node else ""
 
     def _observe_host(self, file_owner: str, host: str) -> None:
         """Record a host name that appears in a machine's file. Pods and containers are ignored."""
@@ -205,10 +194,10 @@ class NameResolver:
                 if names not in self._seen_alias_groups:
                     self._seen_alias_groups.add(names)
                     self._merge(names)
-        if fields.get("reason") == "Unhealthy" and fields.get("peer"):
-            static_pod_match = _STATIC_POD_PATTERN.fullmatch(str(fields.get("name")))
-            if static_pod_match:  # a static pod is probed at the address of its node
-                self._merge([static_pod_match[1], str(fields["peer"])])
+        is_failed_probe = fields.get("reason") == "Unhealthy" and fields.get("peer")
+        # A static pod is probed at the address of its node.
+        if is_failed_probe and (node := _parse_static_pod(str(fields.get("name")))):
+            self._merge([node, str(fields["peer"])])
         if "learner" in fields and fields.get("name") and "capture" not in fields:
             self.roles[str(fields["name"])] = "control-plane"
         if "server" in fields:
@@ -257,12 +246,8 @@ class NameResolver:
     def _are_distinct_machines(self, first: str, second: str) -> bool:
         """Return whether both names are established machines, which a file name must not merge."""
         established = self._declared_names.union(self._parents.values())
-        return (
-            first != second
-            and first in established
-            and second in established
-            and not self._rank_identifier(first)
-            and not self._rank_identifier(second)
+        return first != second and all(
+            name in established and not self._rank_identifier(name) for name in (first, second)
         )
 
     def _merge(self, names: Iterable[str]) -> None:
@@ -318,14 +303,8 @@ class NameResolver:
         """Return an address of a machine, or an empty string if none is known."""
         if is_address(component):
             return component
-        return next(
-            (
-                name
-                for name in sorted(self._parents)
-                if is_address(name) and self._find_root(name) == component
-            ),
-            "",
-        )
+        addresses = filter(is_address, sorted(self._parents))
+        return next((address for address in addresses if self._find_root(address) == component), "")
 
     def replace_ids(self, text: str) -> str:
         """Replace the known member IDs in a text with machine names."""
@@ -347,15 +326,10 @@ class NameResolver:
 
     def _resolve_uncached(self, subject: str, file: str, program: str) -> ResolvedName:
         name = _extract_host(subject).rpartition("/")[2]
-        static_pod_match = _STATIC_POD_PATTERN.fullmatch(name)
-        if static_pod_match and (
-            any(
-                static_pod_match[1] in known
-                for known in (self._parents, self._declared_names, self._node_addresses)
-            )
-            or _MACHINE_NAME_PATTERN.fullmatch(static_pod_match[1])
-        ):
-            name = static_pod_match[1]
+        node = _parse_static_pod(name)
+        is_known = node in self._parents or node in self._declared_names or node in self._node_addresses
+        if node and (is_known or _MACHINE_NAME_PATTERN.fullmatch(node)):
+            name = node
         if name not in _PLACEHOLDER_NAMES:
             root = self._find_root(name)
             if root == name and name not in self._declared_names:
@@ -400,6 +374,12 @@ def _extract_host(name: str) -> str:
         return name
     pod = _POD_DNS_NAME_PATTERN.match(match[1])
     return pod[1] if pod else match[1]
+
+
+def _parse_static_pod(pod: str) -> str:
+    """Return the node in the name of a control-plane static pod, or an empty string."""
+    match = _STATIC_POD_PATTERN.fullmatch(pod)
+    return match[1] if match else ""
 
 
 def is_address(name: str) -> bool:

@@ -246,11 +246,8 @@ def _store_file(
         if entry.reader == SnapshotParser.name:
             entry = entry._replace(form=OBJECT)
         elif entry.form == SECTION:
-            origin = (
-                infer_section_origin(entry.record.fields, names)
-                if entry.record.fields
-                else infer_file_origin(metadata)
-            )
+            marker = entry.record.fields
+            origin = infer_section_origin(marker, names) if marker else infer_file_origin(metadata)
         elif entry.form == UNPARSED and (
             is_listing or (is_ring_buffer and entry.line == 1 and not entry.record.timestamp)
         ):

@@ -74,10 +74,8 @@ def _summarize_records(folder: Path, lines: dict[str, str]) -> dict[str, str]:
 
     numbers = [int(location.rpartition(":")[2]) for location in lines]
     texts: dict[str, dict[int, list[str]]] = defaultdict(dict)
-    for batch in read_batches(
-        folder / ENTRIES_FILE,
-        ("file", "line", "lines", "offset", "length", "program", "form", "level", "text"),
-    ):
+    columns = ("file", "line", "lines", "offset", "length", "program", "form", "level", "text")
+    for batch in read_batches(folder / ENTRIES_FILE, columns):
         is_compound = (batch["lines"].to_numpy() > 1) | is_in(batch["form"], OBJECT)
         is_compound |= is_in(batch["program"], "prometheus")
         for row in batch.filter(is_compound & np.isin(batch["line"], numbers)).to_pylist():

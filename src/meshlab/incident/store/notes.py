@@ -144,9 +144,8 @@ def parse_notes(text: str, file: str, *, near: float | None = None, zone: str = 
                 day = _find_day(entry, near, is_day_first, get_offset)
             elif day + entry.clock_s < previous - DAY_S / 2:
                 day += DAY_S
-            elif (
-                not entry.date and day + entry.clock_s > previous + 0.75 * DAY_S
-            ):  # the newest entry is first
+            # The newest entry is first.
+            elif not entry.date and day + entry.clock_s > previous + 0.75 * DAY_S:
                 day -= DAY_S
         except ValueError as error:
             raise InputError.single(

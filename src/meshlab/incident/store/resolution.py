@@ -86,13 +86,8 @@ def _resolve_talos_events(
         batch = full_batch.filter(is_talos_event)
         batch_start = batch_start + full_batch.num_rows
         earliest, latest = _compute_intervals([batch[name] for name in _TIME_COLUMNS], clocks)
-        candidates = zip(
-            rows,
-            earliest.tolist(),
-            latest.tolist(),
-            iter_values(batch, (*_SUBJECT_COLUMNS, "text")),
-            strict=True,
-        )
+        texts = iter_values(batch, (*_SUBJECT_COLUMNS, "text"))
+        candidates = zip(rows, earliest.tolist(), latest.tolist(), texts, strict=True)
         for row, low, high, (subject, file, program, text) in candidates:
             time = (low + high) / 2
             node, resolved_by = names.resolve(subject, file, program)

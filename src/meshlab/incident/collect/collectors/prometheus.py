@@ -137,10 +137,8 @@ def fetch_series(client: Prometheus, period: tuple[float, float], query: str, po
     for begin in range(0, len(result.series), SERIES_PER_LINE):
         data = {"resultType": "matrix", "result": result.series[begin : begin + SERIES_PER_LINE]}
         warnings = {"warnings": result.warnings} if result.warnings else {}
-        yield (
-            json.dumps({"status": "success", "data": data, **warnings}, separators=(",", ":")).encode()
-            + b"\n"
-        )
+        response = {"status": "success", "data": data, **warnings}
+        yield json.dumps(response, separators=(",", ":")).encode() + b"\n"
     if result.warnings:
         raise PrometheusError(f"warning from Prometheus: {'; '.join(result.warnings)}", 200)
     if not result.series:

@@ -38,9 +38,8 @@ class DescribeBlock(MultilineBlock):
         yield BlockRecord(0, events_start, item={"description": "\n".join(self._lines[:events_start])})
         if events_start + 1 >= len(self._lines):
             return
-        yield BlockRecord(
-            events_start, min(3, len(self._lines) - events_start)
-        )  # the key, the headings and their underlines
+        # The key, the headings and their underlines.
+        yield BlockRecord(events_start, min(3, len(self._lines) - events_start))
         headings = [heading.lower() for heading in split_cells(self._lines[events_start + 1])]
         subject = {"object": self._lines[0].removeprefix("Name:").strip(), "of": _infer_kind(self._lines)}
         for number in range(events_start + 3, len(self._lines)):

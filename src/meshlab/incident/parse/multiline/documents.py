@@ -42,12 +42,7 @@ class JsonBlock(MultilineBlock):
             ).partition('"')
             self._in_string = bool(unclosed)
             self._wrapped |= self._in_string
-            self._depth += (
-                outside_strings.count("{")
-                + outside_strings.count("[")
-                - outside_strings.count("}")
-                - outside_strings.count("]")
-            )
+            self._depth += sum(map(outside_strings.count, "{[")) - sum(map(outside_strings.count, "}]"))
             self.closed = self._depth <= 0
         return True
 

@@ -35,9 +35,8 @@ class AlignedTableBlock(MultilineBlock):
         """Split a row at its gaps, or by heading position if that gives the wrong number of cells."""
         names = self._names
         gap_separated_cells = split_cells(text)
-        if (
-            "*" in names and len(gap_separated_cells) == len(names) - 1
-        ):  # talosctl get -w leaves this column blank
+        # talosctl get -w leaves this column blank.
+        if "*" in names and len(gap_separated_cells) == len(names) - 1:
             gap_separated_cells.insert(names.index("*"), "")
         if len(gap_separated_cells) == len(names):
             return dict(zip(names, gap_separated_cells, strict=True))
@@ -116,11 +115,8 @@ class BoxTableBlock(MultilineBlock):
 def begin_aligned_table(text: str) -> AlignedTableBlock | None:
     """Start a block if the line has at least two capitalized headings."""
     headings = split_cells(text)
-    return (
-        AlignedTableBlock(text)
-        if len(headings) > 1 and all(_HEADING_PATTERN.match(heading) for heading in headings)
-        else None
-    )
+    is_header = len(headings) > 1 and all(map(_HEADING_PATTERN.match, headings))
+    return AlignedTableBlock(text) if is_header else None
 
 
 def begin_box_table(text: str) -> BoxTableBlock | None:
@@ -130,8 +126,5 @@ def begin_box_table(text: str) -> BoxTableBlock | None:
 
 def begin_compact_table(text: str) -> CompactTableBlock | None:
     """Start a block if the line is a ``df`` or ``iostat`` header."""
-    return (
-        CompactTableBlock(text)
-        if re.match(r"Filesystem +.* Mounted on$|Device:? .*(?:/s|%util)", text)
-        else None
-    )
+    is_header = re.match(r"Filesystem +.* Mounted on$|Device:? .*(?:/s|%util)", text)
+    return CompactTableBlock(text) if is_header else None

@@ -31,11 +31,7 @@ class TalosEventsBlock(MultilineBlock):
 
     def _continues(self, text: str) -> object:
         previous_event = _EVENT_LINE_PATTERN.match(self._lines[-1])
-        return (
-            (previous_event and not previous_event[4] and text.strip())
-            or _EVENT_LINE_PATTERN.match(text)
-            or _EVENT_HEADINGS_PATTERN.match(text)
-        )
+        return (previous_event and not previous_event[4] and text.strip()) or _starts_event_row(text)
 
     def iter_records(self) -> Iterator[BlockRecord]:
         for number, line in enumerate(self._lines):
@@ -60,8 +56,8 @@ def begin_two_lines(text: str) -> DatedLineBlock | TalosEventsBlock | None:
     """Start a block if the line is a date, a Talos event or the header of the events."""
     if _DATE_LINE_PATTERN.match(text):
         return DatedLineBlock(text)
-    return (
-        TalosEventsBlock(text)
-        if _EVENT_LINE_PATTERN.match(text) or _EVENT_HEADINGS_PATTERN.match(text)
-        else None
-    )
+    return TalosEventsBlock(text) if _starts_event_row(text) else None
+
+
+def _starts_event_row(text: str) -> bool:
+    return bool(_EVENT_LINE_PATTERN.match(text) or _EVENT_HEADINGS_PATTERN.match(text))
