@@ -41,7 +41,7 @@ class ApiServerGroup:
             storage or self.storage,
             self.authority.issue_serving_tls(),
             bookmark_every_s=0.5,
-            weather=self.fault_injector,
+            fault_injector=self.fault_injector,
         )
         await server.start()
         await server.wait_ready(WAIT_TIMEOUT_S)

@@ -22,6 +22,7 @@ from meshlab.emulate.kubernetes.server import tables
 from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo, is_resource_path, parse_request
 from meshlab.emulate.kubernetes.server.responses import (
     JSON,
+    build_error_response,
     build_response,
     encode_json,
     get_table_include_policy,
@@ -29,10 +30,10 @@ from meshlab.emulate.kubernetes.server.responses import (
 )
 from meshlab.emulate.kubernetes.server.watching import INITIAL_EVENTS_END
 from meshlab.emulate.kubernetes.storage.events import to_events_v1
+from meshlab.emulate.network.https import create_server_context
 from meshlab.emulate.saved_logs import SavedLogOptions, parse_count, parse_flag, read_log_rows
 from meshlab.emulate.saved_objects import build_objects, map_pods_to_log_sources
 from meshlab.incident.record import Incident
-from meshlab.live.key_pair import load_key_pair
 from meshlab.live.talos.pki import create_ca, issue
 from meshlab.model import MeshlabError
 
@@ -84,9 +85,7 @@ class SavedCluster:
     def _create_tls_context(self) -> ssl.SSLContext:
         """Create the server's TLS context. kubectl sends bearer tokens only over TLS."""
         key_pair = issue(self._ca, usage="server", common_name="incident", addresses=[HOST])
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        load_key_pair(context, key_pair.certificate.encode(), key_pair.key.reveal().encode())
-        return context
+        return create_server_context(key_pair.certificate.encode(), key_pair.key.reveal_bytes())
 
     def kubeconfig(self, address: str) -> Object:
         """Return a kubeconfig for this server."""
@@ -105,12 +104,10 @@ class SavedCluster:
 
     async def handle(self, request: web.Request) -> web.StreamResponse:
         """Handle a request. API errors are returned as Status objects."""
-        from aiohttp import web
-
         try:
             return await self._dispatch(request)
         except ApiError as error:
-            return web.Response(status=error.code, body=encode_json(error.status), content_type=JSON)
+            return build_error_response(error)
 
     async def _dispatch(self, request: web.Request) -> web.StreamResponse:
         token = request.headers.get("Authorization", "").removeprefix("Bearer ")
@@ -121,7 +118,7 @@ class SavedCluster:
         if request.method not in ("GET", "HEAD"):
             raise ApiError(405, "MethodNotAllowed", _READ_ONLY_MESSAGE)
         if not is_resource_path(request.path):
-            return serve_discovery(request, request.path.rstrip("/"), HOST)
+            return serve_discovery(request.path.rstrip("/"), HOST)
         info = parse_request(request.rel_url.raw_path, request.method, request.query)
         if info.subresource == "log":
             return await self._serve_log(request, info)

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from meshlab.emulate.kubernetes.node.podstatus import format_timestamp
+from meshlab.emulate.kubernetes.objects.meta import format_timestamp
 from meshlab.emulate.saved_logs import list_log_sources
 from meshlab.incident.detect.chains.nodes import identify_chain
 from meshlab.incident.record import Incident

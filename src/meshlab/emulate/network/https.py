@@ -13,6 +13,7 @@ import ssl
 import weakref
 from typing import TYPE_CHECKING
 
+from meshlab.live.key_pair import load_key_pair
 from meshlab.live.listener import SocketListener, attach_protocol
 
 if TYPE_CHECKING:
@@ -22,6 +23,16 @@ _GRACE_S = 0.5
 """How long requests in progress may take after the server has stopped listening."""
 _MAX_CLOSE_POLLS = 1000
 _CLOSE_POLL_S = 0.005
+
+
+def create_server_context(certificate: bytes, key: bytes, client_ca: bytes = b"") -> ssl.SSLContext:
+    """Create a server's TLS context from PEM data. With a `client_ca`, it requires client certificates."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    load_key_pair(context, certificate, key)
+    if client_ca:
+        context.load_verify_locations(cadata=client_ca.decode())
+        context.verify_mode = ssl.CERT_REQUIRED
+    return context
 
 
 class HttpsServer:

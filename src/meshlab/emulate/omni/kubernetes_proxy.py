@@ -10,13 +10,18 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from yarl import URL
+
 from meshlab.emulate.jwt import JwtSigner
 from meshlab.emulate.kubernetes.control_plane import API_PORT
 from meshlab.emulate.kubernetes.server.credentials import ClientKeyPair, create_client_context
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.https import HttpsServer
-from meshlab.emulate.network.sockets import create_client_socket, create_listening_socket
-from meshlab.emulate.network.websocket_proxy import is_websocket_request, proxy_websocket
+from meshlab.emulate.network.http_proxy import is_websocket_request, proxy_websocket, relay_response
+from meshlab.emulate.network.https import HttpsServer, create_server_context
+from meshlab.emulate.network.sockets import (
+    create_client_session,
+    create_listening_socket,
+)
 from meshlab.live.talos import pki
 
 if TYPE_CHECKING:
@@ -94,15 +99,8 @@ class KubernetesProxy:
 
     async def start(self, host: str, port: int) -> None:
         """Start listening. Port 0 selects a free port."""
-        import ssl
-
-        from aiohttp import web
-
-        from meshlab.live.key_pair import load_key_pair
-
         pair = pki.issue(self._ca, usage="server", addresses=(host,), names=("localhost",))
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        load_key_pair(context, pair.certificate.encode(), pair.key.reveal_bytes())
+        context = create_server_context(pair.certificate.encode(), pair.key.reveal_bytes())
         application = web.Application(client_max_size=8 * 1024 * 1024)
         application.router.add_route("*", "/{path:.*}", self._handle)
         self._server = await HttpsServer.start(application, create_listening_socket(host, port), context)
@@ -150,7 +148,7 @@ class KubernetesProxy:
             try:
                 async with self._get_session().request(
                     method,
-                    _to_raw_url(f"https://{loopback(address)}:{API_PORT}{path}"),
+                    URL(f"https://{loopback(address)}:{API_PORT}{path}", encoded=True),
                     headers=headers,
                     json=body,
                     ssl=self._get_ssl_context(cluster, backend),
@@ -186,11 +184,11 @@ class KubernetesProxy:
                     }
                     context = self._get_ssl_context(cluster, backend)
                     return await proxy_websocket(
-                        request, self._get_session(), _to_raw_url(url), context, websocket_headers
+                        request, self._get_session(), URL(url, encoded=True), context, websocket_headers
                     )
                 response = await self._get_session().request(
                     request.method,
-                    _to_raw_url(url),
+                    URL(url, encoded=True),
                     headers=headers,
                     data=body,
                     ssl=self._get_ssl_context(cluster, backend),
@@ -211,24 +209,18 @@ class KubernetesProxy:
                 reply_headers = [
                     (n, v) for n, v in response.headers.items() if n.lower() not in HOP_BY_HOP_HEADERS
                 ]
-                reply = web.StreamResponse(status=response.status, headers=dict(reply_headers))
-                await reply.prepare(request)
-                async for chunk in response.content.iter_any():
-                    await reply.write(chunk)
-                await reply.write_eof()
-                return reply
+                return await relay_response(request, response, dict(reply_headers))
         return web.Response(status=502, text="proxy error")
 
     def _get_session(self) -> aiohttp.ClientSession:
         import aiohttp
 
         if self._session is None:
-            self._session = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(limit=0, socket_factory=create_client_socket),
+            self._session = create_client_session(
+                None,
                 timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
                 auto_decompress=False,
                 skip_auto_headers=("User-Agent", "Accept", "Accept-Encoding", "Content-Type"),
-                trust_env=False,
             )
         return self._session
 
@@ -248,9 +240,3 @@ class KubernetesProxy:
                 ClientKeyPair(pair.certificate.encode(), pair.key.reveal_bytes()),
             )
         return self._contexts[cache_key]
-
-
-def _to_raw_url(url: str) -> Any:
-    from yarl import URL
-
-    return URL(url, encoded=True)

@@ -20,7 +20,7 @@ from meshlab.emulate.kubernetes.control_plane import (
     create_emulated_managers,
 )
 from meshlab.emulate.kubernetes.node.in_cluster import InClusterProxy
-from meshlab.emulate.kubernetes.node.kubelet import Kubelet, NodeFacts
+from meshlab.emulate.kubernetes.node.kubelet import KUBELET_PORT, Kubelet, NodeFacts
 from meshlab.emulate.kubernetes.node.kubelet_server import KubeletTls
 from meshlab.emulate.kubernetes.node.pod_network import PodNetwork
 from meshlab.emulate.kubernetes.objects.resources import get_resource
@@ -63,7 +63,6 @@ from meshlab.model.components import Networks
 if TYPE_CHECKING:
     from meshlab.emulate.talos.environment import MachineProtocol, Site
 
-KUBELET_PORT = 10250
 SHUTDOWN_GRACE_S = 5.0
 """The pods' grace period during a graceful machine shutdown (30 s in Talos)."""
 _CORDON_STAGES = ("shutting down", "resetting")
@@ -221,7 +220,7 @@ class ClusterHooks:
             advertise=address,
             endpoints=[peer.hardware.address for peer in self._list_control_planes(machine)],
             service_network=self._service_network,
-            weather=machine.site.api_faults,
+            fault_injector=machine.site.api_faults,
         )
 
     def _create_managers(

@@ -9,14 +9,15 @@ from __future__ import annotations
 import asyncio
 import json
 import ssl
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from meshlab.emulate.kubernetes.objects.resources import ApiResource
 from meshlab.emulate.kubernetes.objects.status import Object
-from meshlab.emulate.network.sockets import create_client_socket
+from meshlab.emulate.network.sockets import create_client_session
 from meshlab.emulate.processes.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
@@ -35,6 +36,16 @@ class KubeError(Exception):
         super().__init__(message)
         self.code = code
         self.reason = reason
+
+
+@contextmanager
+def ignore_status(*codes: int) -> Iterator[None]:
+    """Suppress a `KubeError` that has one of these HTTP statuses."""
+    try:
+        yield
+    except KubeError as error:
+        if error.code not in codes:
+            raise
 
 
 @dataclass(frozen=True)
@@ -104,21 +115,9 @@ class KubeClient:
         return self._current_server
 
     def _get_session(self) -> aiohttp.ClientSession:
-        import aiohttp
-
         if self._session is None:
-            connector = aiohttp.TCPConnector(
-                ssl=self._context,
-                local_addr=None if self._local_addr is None else (self._local_addr, 0),
-                socket_factory=create_client_socket,
-                limit=0,
-            )
-            self._session = aiohttp.ClientSession(
-                connector=connector,
-                headers={"User-Agent": self._agent, "Accept": "application/json"},
-                read_bufsize=4 * 1024 * 1024,
-                trust_env=False,
-            )
+            headers = {"User-Agent": self._agent, "Accept": "application/json"}
+            self._session = create_client_session(self._local_addr, headers=headers, read_bufsize=4 << 20)
             self._health_check_task = asyncio.create_task(
                 self._run_health_checks(), name=f"health checks of {self._agent}"
             )
@@ -126,10 +125,7 @@ class KubeClient:
 
     async def close(self) -> None:
         """Stop the health checks and close all connections."""
-        if self._health_check_task is not None:
-            self._health_check_task.cancel()
-            await asyncio.gather(self._health_check_task, return_exceptions=True)
-            self._health_check_task = None
+        await cancel_and_wait(self._health_check_task)
         if self._session is not None:
             await self._session.close()
             self._session = None
@@ -149,7 +145,9 @@ class KubeClient:
 
         client_timeout = aiohttp.ClientTimeout(total=self._times.check_timeout_s)
         try:
-            async with self._get_session().get(server + "/version", timeout=client_timeout) as response:
+            async with self._get_session().get(
+                server + "/version", ssl=self._context, timeout=client_timeout
+            ) as response:
                 await response.read()
                 return True
         except TimeoutError, aiohttp.ClientError, OSError:
@@ -220,6 +218,7 @@ class KubeClient:
                 params=query,
                 data=data,
                 headers={name: value for name, value in headers.items() if value},
+                ssl=self._context,
                 timeout=client_timeout,
             ) as response:
                 text = await response.text()
@@ -252,6 +251,7 @@ class KubeClient:
 
     async def create(self, resource: ApiResource, item: Object, *, timeout_s: float | None = None) -> Object:
         """Create an object in the namespace set in its metadata."""
+        item = {"apiVersion": resource.api_version, "kind": resource.kind, **item}
         namespace = item["metadata"].get("namespace", "")
         return await self.request(
             "POST", build_resource_path(resource, namespace), body=item, timeout_s=timeout_s
@@ -289,8 +289,8 @@ class KubeClient:
         )
 
     async def watch(
-        self, resource: ApiResource, *, query: Mapping[str, str], namespace: str = ""
-    ) -> AsyncIterator[tuple[str, Object]]:
+        self, resource: ApiResource, *, query: Mapping[str, str]
+    ) -> AsyncGenerator[tuple[str, Object]]:
         """Yield (event type, object) pairs from the query's ``resourceVersion`` until the stream ends.
 
         Raises
@@ -305,7 +305,10 @@ class KubeClient:
         params = {**query, "watch": "1"}
         try:
             async with self._get_session().get(
-                server + build_resource_path(resource, namespace), params=params, timeout=client_timeout
+                server + build_resource_path(resource),
+                params=params,
+                ssl=self._context,
+                timeout=client_timeout,
             ) as response:
                 if response.status != 200:
                     _decode_response(response.status, await response.text())

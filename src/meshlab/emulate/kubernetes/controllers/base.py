@@ -1,14 +1,14 @@
-"""The base class of the emulated Kubernetes controllers, their event recorder, and helpers for owner references
-and conditions.
-"""
+"""The base classes of the emulated Kubernetes controllers, and their event recorder."""
 
 import asyncio
+import copy
 import logging
-from collections.abc import Iterable
+import math
+from collections.abc import Awaitable
 
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.client.informer import Informer, InformerFactory
-from meshlab.emulate.kubernetes.objects import meta
+from meshlab.emulate.kubernetes.objects import meta, selectors
 from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
@@ -30,17 +30,14 @@ class Controller:
         self._dirty = asyncio.Event()
         self._dirty.set()
         self._watched_informers: list[Informer] = []
+        self._recorder = KubeEventRecorder(self.client, self.name)
 
     def watch_resource(self, plural: str, group: str = "") -> Informer:
         """Return the informer for a resource and reconcile whenever it changes."""
         informer = self._informers.get_informer(plural, group)
-        informer.add_listener(lambda event_type, item: self.on_change(event_type, item))
+        informer.add_listener(lambda _: self.requeue())
         self._watched_informers.append(informer)
         return informer
-
-    def on_change(self, event_type: str, item: Object) -> None:
-        """Handle a change to a watched object."""
-        self._dirty.set()
 
     def requeue(self) -> None:
         """Request another reconcile pass."""
@@ -52,7 +49,7 @@ class Controller:
 
     async def run(self) -> None:
         """Reconcile until cancelled, retrying after API errors."""
-        await self._informers.wait_for_sync(self._watched_informers)
+        await self._wait_for_caches()
         while True:
             self._dirty.clear()
             try:
@@ -72,15 +69,61 @@ class Controller:
             except TimeoutError:
                 continue
 
-    async def run_or_requeue(self, calls: Iterable[object]) -> None:
-        """Await the calls in order. On NotFound or Conflict, request another pass instead of raising."""
-        for call in calls:
-            try:
-                await call  # type: ignore[misc]
-            except KubeError as error:
-                if error.code not in (404, 409):
-                    raise
-                self._dirty.set()
+    async def _wait_for_caches(self) -> None:
+        for informer in self._watched_informers:
+            await informer.synced.wait()
+
+    async def run_or_requeue(self, call: Awaitable[object]) -> None:
+        """Await a call. On NotFound or Conflict, request another pass instead of raising."""
+        try:
+            await call
+        except KubeError as error:
+            if error.code not in (404, 409):
+                raise
+            self.requeue()
+
+
+class WorkloadController(Controller):
+    """A controller of the ``apps`` resource `plural`, whose objects own pods."""
+
+    plural: str
+
+    def __init__(self, informers: InformerFactory) -> None:
+        super().__init__(informers)
+        self._workloads = self.watch_resource(self.plural, "apps")
+        self._pods = self.watch_resource("pods")
+
+    async def sync(self) -> None:
+        for workload in self._workloads.values():
+            if not meta.is_terminating(workload):
+                await self.run_or_requeue(self.sync_workload(workload))
+
+    async def sync_workload(self, workload: Object, /) -> None:
+        raise NotImplementedError
+
+    def list_pods(self, owner: Object) -> list[Object]:
+        """Return the unfinished pods of a workload."""
+        return [pod for pod in self._pods.values() if is_owned_by(pod, owner) and not meta.is_finished(pod)]
+
+
+def build_pod(owner: Object, labels: dict[str, str], **metadata: str) -> Object:
+    """Build a pod from a workload's template, with further labels and metadata."""
+    pod: Object = copy.deepcopy(owner["spec"]["template"])
+    pod["metadata"] = {
+        **pod.get("metadata", {}),
+        **metadata,
+        "namespace": meta.get_namespace(owner),
+        "labels": {**selectors.get_labels(pod), **labels},
+        "ownerReferences": [build_owner_reference(owner)],
+    }
+    return pod
+
+
+def resolve_int_or_percent(value: int | str, total: int, *, round_up: bool = True) -> int:
+    if isinstance(value, int):
+        return value
+    exact = int(value.rstrip("%")) * total / 100
+    return math.ceil(exact) if round_up else math.floor(exact)
 
 
 def build_owner_reference(owner: Object) -> Object:
@@ -152,8 +195,6 @@ class KubeEventRecorder:
         if self._host:
             source["host"] = self._host
         return {
-            "apiVersion": "v1",
-            "kind": "Event",
             "metadata": {"name": name, "namespace": namespace},
             "involvedObject": involved_object,
             "reason": reason,
@@ -166,15 +207,3 @@ class KubeEventRecorder:
             "lastTimestamp": now,
             "count": 1,
         }
-
-
-def set_condition(conditions: list[Object], new: Object) -> bool:
-    """Add or replace a condition in place and return whether its status changed."""
-    for position, old in enumerate(conditions):
-        if old["type"] == new["type"]:
-            if old["status"] == new["status"]:
-                new["lastTransitionTime"] = old.get("lastTransitionTime", meta.now())
-            conditions[position] = {**new, "lastTransitionTime": new.get("lastTransitionTime") or meta.now()}
-            return bool(old["status"] != new["status"])
-    conditions.append({**new, "lastTransitionTime": new.get("lastTransitionTime") or meta.now()})
-    return True

@@ -2,19 +2,14 @@
 
 import asyncio
 
-from meshlab.emulate.kubernetes.client.client import KubeError
-from meshlab.emulate.kubernetes.client.informer import InformerFactory
+from meshlab.emulate.kubernetes.client.client import ignore_status
+from meshlab.emulate.kubernetes.client.informer import Informer, InformerFactory
 from meshlab.emulate.kubernetes.controllers.base import Controller
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH, ApiResource, list_stored_resources
+from meshlab.emulate.kubernetes.objects.resources import list_stored_resources
 from meshlab.emulate.kubernetes.objects.status import Object
 
-PODS = RESOURCES_BY_PATH[("", "v1", "pods")]
-ACCOUNTS = RESOURCES_BY_PATH[("", "v1", "serviceaccounts")]
-CONFIG_MAPS = RESOURCES_BY_PATH[("", "v1", "configmaps")]
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
-_ORPHAN_AFTER_S = 40.0
-"""How long a pod's node must be missing before the pod is deleted."""
 _DEPENDENT_RESOURCES = (
     ("pods", ""),
     ("replicasets", "apps"),
@@ -39,7 +34,7 @@ class PodGarbageCollector(Controller):
     name = "pod-garbage-collector"
     resync_s = 20.0
 
-    def __init__(self, informers: InformerFactory, orphan_after_s: float = _ORPHAN_AFTER_S) -> None:
+    def __init__(self, informers: InformerFactory, orphan_after_s: float) -> None:
         super().__init__(informers)
         self._pods = self.watch_resource("pods")
         self._nodes = self.watch_resource("nodes")
@@ -48,9 +43,9 @@ class PodGarbageCollector(Controller):
 
     async def sync(self) -> None:
         now = asyncio.get_running_loop().time()
-        for pod in list(self._pods.items.values()):
+        for pod in self._pods.values():
             node_name = pod["spec"].get("nodeName")
-            terminating = bool(pod["metadata"].get("deletionTimestamp"))
+            terminating = meta.is_terminating(pod)
             node = self._nodes.items.get(node_name or "")
             if node_name and node is None:
                 missing_since = self._node_missing_since.setdefault(node_name, now)
@@ -68,16 +63,12 @@ class PodGarbageCollector(Controller):
             asyncio.get_running_loop().call_later(delay_s, self.requeue)
 
     async def _force_delete(self, pod: Object) -> None:
-        options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}}
-        await self.run_or_requeue(
-            [self.client.delete(PODS, meta.get_namespace(pod), meta.get_name(pod), options)]
-        )
+        await self.run_or_requeue(self._pods.delete(pod, gracePeriodSeconds=0))
 
 
 def _is_out_of_service(node: Object) -> bool:
-    ready_condition = meta.find_condition(node, "Ready")
     tainted = any(taint["key"] == OUT_OF_SERVICE for taint in node["spec"].get("taints") or ())
-    return tainted and (ready_condition is None or ready_condition["status"] != "True")
+    return tainted and not meta.is_ready(node)
 
 
 class NamespaceController(Controller):
@@ -94,25 +85,22 @@ class NamespaceController(Controller):
         self._ca_pem = ca_pem
 
     async def sync(self) -> None:
-        for namespace in list(self._namespaces.items.values()):
-            if namespace["metadata"].get("deletionTimestamp"):
-                await self.run_or_requeue([self._finalize(namespace)])
+        for namespace in self._namespaces.values():
+            if meta.is_terminating(namespace):
+                await self.run_or_requeue(self._finalize(namespace))
             else:
-                await self.run_or_requeue([self._ensure_default_objects(meta.get_name(namespace))])
+                await self.run_or_requeue(self._ensure_default_objects(meta.get_name(namespace)))
 
     async def _ensure_default_objects(self, name: str) -> None:
         if self._accounts.get(name, "default") is None:
-            metadata = {"name": "default", "namespace": name}
-            body = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}
-            self._accounts.put(await self.client.create(ACCOUNTS, body))
+            await self._accounts.create({"metadata": {"name": "default", "namespace": name}})
         data = {"ca.crt": self._ca_pem.decode()}
         config_map = self._config_maps.get(name, "kube-root-ca.crt")
         if config_map is None:
             metadata = {"name": "kube-root-ca.crt", "namespace": name}
-            body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
-            self._config_maps.put(await self.client.create(CONFIG_MAPS, body))
+            await self._config_maps.create({"metadata": metadata, "data": data})
         elif config_map.get("data") != data:
-            self._config_maps.put(await self.client.update(CONFIG_MAPS, {**config_map, "data": data}))
+            await self._config_maps.update(config_map, data=data)
 
     async def _finalize(self, namespace: Object) -> None:
         name = meta.get_name(namespace)
@@ -123,10 +111,10 @@ class NamespaceController(Controller):
             listing = await self.client.list(resource, name)
             remaining_count += len(listing["items"])
             for item in listing["items"]:
-                if not item["metadata"].get("deletionTimestamp"):
+                if not meta.is_terminating(item):
                     options = {"propagationPolicy": "Background"}
                     await self.run_or_requeue(
-                        [self.client.delete(resource, name, meta.get_name(item), options)]
+                        self.client.delete(resource, name, meta.get_name(item), options)
                     )
         if remaining_count:
             asyncio.get_running_loop().call_later(0.3, self.requeue)
@@ -148,75 +136,51 @@ class GarbageCollector(Controller):
     def __init__(self, informers: InformerFactory) -> None:
         super().__init__(informers)
         self._dependents = [self.watch_resource(plural, group) for plural, group in _DEPENDENT_RESOURCES]
-        self._owners = [self.watch_resource(plural, group) for plural, group in _OWNER_RESOURCES]
-        self._kinds = {informer.resource.kind for informer in self._owners}
+        owners = [self.watch_resource(plural, group) for plural, group in _OWNER_RESOURCES]
+        self._owners = {informer.resource.kind: informer for informer in owners}
 
     async def sync(self) -> None:
-        owner_uids = {i["metadata"]["uid"] for informer in self._owners for i in informer.items.values()}
-        for informer in self._dependents:
-            for item in list(informer.items.values()):
-                references = item["metadata"].get("ownerReferences") or []
-                tracked_references = [ref for ref in references if ref["kind"] in self._kinds]
-                if (
-                    not references
-                    or len(tracked_references) != len(references)
-                    or item["metadata"].get("deletionTimestamp")
-                ):
-                    continue
-                if not any(ref["uid"] in owner_uids for ref in references):
-                    await self.run_or_requeue(
-                        [self._delete_if_orphaned(informer.resource, item, tracked_references[0])]
-                    )
-        for informer in self._owners:
-            for owner in list(informer.items.values()):
-                if owner["metadata"].get("deletionTimestamp"):
-                    await self.run_or_requeue([self._finalize_owner(informer.resource, owner)])
+        owner_uids = {i["metadata"]["uid"] for informer in self._owners.values() for i in informer.values()}
+        for informer, item, references in self._list_dependents():
+            are_gone = all(ref["kind"] in self._owners and ref["uid"] not in owner_uids for ref in references)
+            if are_gone and not meta.is_terminating(item):
+                await self.run_or_requeue(self._delete_if_orphaned(informer, item, references[0]))
+        for informer in self._owners.values():
+            for owner in filter(meta.is_terminating, informer.values()):
+                await self.run_or_requeue(self._finalize_owner(informer, owner))
 
-    async def _delete_if_orphaned(self, resource: ApiResource, item: Object, reference: Object) -> None:
+    def _list_dependents(self) -> list[tuple[Informer, Object, list[Object]]]:
+        """Return each object that has owners, with its informer and its owner references."""
+        return [
+            (informer, item, references)
+            for informer in self._dependents
+            for item in informer.values()
+            if (references := item["metadata"].get("ownerReferences"))
+        ]
+
+    async def _delete_if_orphaned(self, informer: Informer, item: Object, reference: Object) -> None:
         """Delete an object after confirming with the API, not the cache, that its owner no longer exists."""
-        owner_resource = next(
-            informer.resource for informer in self._owners if informer.resource.kind == reference["kind"]
-        )
-        namespace = meta.get_namespace(item)
-        try:
-            live_owner = await self.client.get(owner_resource, namespace, reference["name"])
+        owner_resource = self._owners[reference["kind"]].resource
+        with ignore_status(404):
+            live_owner = await self.client.get(owner_resource, meta.get_namespace(item), reference["name"])
             if live_owner["metadata"]["uid"] == reference["uid"]:
                 return
-        except KubeError as error:
-            if error.code != 404:
-                raise
-        options = {"propagationPolicy": "Background", "preconditions": {"uid": item["metadata"]["uid"]}}
-        await self.client.delete(resource, namespace, meta.get_name(item), options)
+        await informer.delete(item, propagationPolicy="Background")
 
-    async def _finalize_owner(self, resource: ApiResource, owner: Object) -> None:
+    async def _finalize_owner(self, owners: Informer, owner: Object) -> None:
         finalizers = owner["metadata"].get("finalizers") or []
-        gc_finalizers = [
-            finalizer for finalizer in finalizers if finalizer in ("orphan", "foregroundDeletion")
-        ]
-        if not gc_finalizers:
+        if not {"orphan", "foregroundDeletion"} & set(finalizers):
             return
-        uid = owner["metadata"]["uid"]
         has_dependents = False
-        for informer in self._dependents:
-            for item in list(informer.items.values()):
-                references = item["metadata"].get("ownerReferences") or []
-                if not any(ref["uid"] == uid for ref in references):
-                    continue
-                namespace = meta.get_namespace(item)
-                name = meta.get_name(item)
-                if "orphan" in gc_finalizers:
-                    remaining = [ref for ref in references if ref["uid"] != uid]
-                    body = {**item, "metadata": {**item["metadata"], "ownerReferences": remaining}}
-                    await self.client.update(informer.resource, body)
-                else:
-                    has_dependents = True
-                    if not item["metadata"].get("deletionTimestamp"):
-                        await self.client.delete(
-                            informer.resource, namespace, name, {"propagationPolicy": "Background"}
-                        )
-        if has_dependents:
-            return
-        remaining = [finalizer for finalizer in finalizers if finalizer not in gc_finalizers]
-        await self.client.update(
-            resource, {**owner, "metadata": {**owner["metadata"], "finalizers": remaining}}
-        )
+        for informer, item, references in self._list_dependents():
+            others = [ref for ref in references if ref["uid"] != owner["metadata"]["uid"]]
+            if others == references:
+                continue
+            if "orphan" in finalizers:
+                await informer.update(item, metadata=item["metadata"] | {"ownerReferences": others})
+                continue
+            has_dependents = True
+            if not meta.is_terminating(item):
+                await informer.delete(item, propagationPolicy="Background")
+        if not has_dependents:
+            await owners.remove_finalizers(owner, "orphan", "foregroundDeletion")

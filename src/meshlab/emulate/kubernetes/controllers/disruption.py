@@ -1,23 +1,14 @@
 """The disruption controller, which computes how many evictions each PodDisruptionBudget allows."""
 
-import math
 import time
 
 from meshlab.emulate.kubernetes.client.informer import InformerFactory
-from meshlab.emulate.kubernetes.controllers.base import Controller, set_condition
+from meshlab.emulate.kubernetes.controllers.base import Controller, resolve_int_or_percent
 from meshlab.emulate.kubernetes.objects import meta, selectors
-from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
-BUDGETS = RESOURCES_BY_PATH[("policy", "v1", "poddisruptionbudgets")]
 _DISRUPTED_POD_TIMEOUT_S = 120.0
 """How long an evicted pod counts as unhealthy if its deletion has not started."""
-
-
-def _resolve_int_or_percent(value: int | str, total: int) -> int:
-    if isinstance(value, int):
-        return value
-    return math.ceil(int(value.rstrip("%")) * total / 100)
 
 
 class DisruptionController(Controller):
@@ -35,8 +26,8 @@ class DisruptionController(Controller):
         }
 
     async def sync(self) -> None:
-        for budget in list(self._budgets.items.values()):
-            await self.run_or_requeue([self._sync_budget(budget)])
+        for budget in self._budgets.values():
+            await self.run_or_requeue(self._sync_budget(budget))
 
     def _count_expected_pods(self, pods: list[Object]) -> int:
         replicas_by_owner: dict[str, int] = {}
@@ -57,7 +48,7 @@ class DisruptionController(Controller):
         spec = budget["spec"]
         pods = [
             pod
-            for pod in self._pods.items.values()
+            for pod in self._pods.values()
             if meta.get_namespace(pod) == meta.get_namespace(budget)
             and selectors.matches(spec.get("selector"), selectors.get_labels(pod))
             and not meta.is_finished(pod)
@@ -65,30 +56,28 @@ class DisruptionController(Controller):
         if spec.get("maxUnavailable") is not None:
             expected_count = self._count_expected_pods(pods)
             desired_healthy = max(
-                0, expected_count - _resolve_int_or_percent(spec["maxUnavailable"], expected_count)
+                0, expected_count - resolve_int_or_percent(spec["maxUnavailable"], expected_count)
             )
         elif isinstance(spec.get("minAvailable"), str):
             expected_count = self._count_expected_pods(pods)
-            desired_healthy = _resolve_int_or_percent(spec["minAvailable"], expected_count)
+            desired_healthy = resolve_int_or_percent(spec["minAvailable"], expected_count)
         else:
             expected_count = len(pods)
             desired_healthy = spec.get("minAvailable", 1)
         old_status = budget.get("status", {})
-        active_names = {meta.get_name(pod) for pod in pods if not pod["metadata"].get("deletionTimestamp")}
+        active_names = {meta.get_name(pod) for pod in pods if not meta.is_terminating(pod)}
         disrupted_pods = {
             name: evicted_at
             for name, evicted_at in (old_status.get("disruptedPods") or {}).items()
             if name in active_names and time.time() - meta.parse_time(evicted_at) < _DISRUPTED_POD_TIMEOUT_S
         }
         healthy_count = sum(
-            meta.is_ready(pod)
-            and not pod["metadata"].get("deletionTimestamp")
-            and meta.get_name(pod) not in disrupted_pods
+            meta.is_ready(pod) and not meta.is_terminating(pod) and meta.get_name(pod) not in disrupted_pods
             for pod in pods
         )
         disruptions_allowed = max(0, healthy_count - desired_healthy) if expected_count else 0
-        conditions = [dict(condition) for condition in old_status.get("conditions") or ()]
-        set_condition(
+        conditions = meta.copy_conditions(budget)
+        meta.set_condition(
             conditions,
             {
                 "type": "DisruptionAllowed",
@@ -108,5 +97,4 @@ class DisruptionController(Controller):
         }
         if disrupted_pods:
             new_status["disruptedPods"] = disrupted_pods
-        if new_status != old_status:
-            self._budgets.put(await self.client.update(BUDGETS, {**budget, "status": new_status}, "status"))
+        await self._budgets.set_status(budget, new_status)

@@ -2,15 +2,11 @@
 behind each Service.
 """
 
-from meshlab.emulate.kubernetes.client.client import KubeError
+from meshlab.emulate.kubernetes.client.client import ignore_status
 from meshlab.emulate.kubernetes.client.informer import InformerFactory
 from meshlab.emulate.kubernetes.controllers.base import Controller, build_owner_reference
 from meshlab.emulate.kubernetes.objects import meta, selectors
-from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
-
-ENDPOINTS = RESOURCES_BY_PATH[("", "v1", "endpoints")]
-SLICES = RESOURCES_BY_PATH[("discovery.k8s.io", "v1", "endpointslices")]
 
 
 class EndpointsController(Controller):
@@ -26,20 +22,18 @@ class EndpointsController(Controller):
         self._slices = self.watch_resource("endpointslices", "discovery.k8s.io")
 
     async def sync(self) -> None:
-        for service in list(self._services.items.values()):
+        for service in self._services.values():
             if service["spec"].get("selector") and service["spec"].get("type") != "ExternalName":
-                await self.run_or_requeue([self._sync_service(service)])
+                await self.run_or_requeue(self._sync_service(service))
         for key, item in list(self._endpoints.items.items()):
             if key not in self._services.items and key != "default/kubernetes":
-                await self.run_or_requeue(
-                    [self.client.delete(ENDPOINTS, meta.get_namespace(item), meta.get_name(item))]
-                )
+                await self.run_or_requeue(self._endpoints.delete(item))
 
     def _select_pods(self, service: Object) -> list[Object]:
         selector = {"matchLabels": service["spec"]["selector"]}
         pods = [
             pod
-            for pod in self._pods.items.values()
+            for pod in self._pods.values()
             if meta.get_namespace(pod) == meta.get_namespace(service)
             and selectors.matches(selector, selectors.get_labels(pod))
             and pod.get("status", {}).get("podIP")
@@ -51,9 +45,7 @@ class EndpointsController(Controller):
         publish_unready = bool(service["spec"].get("publishNotReadyAddresses"))
         pods = self._select_pods(service)
         ready_pods = [
-            pod
-            for pod in pods
-            if (meta.is_ready(pod) and not pod["metadata"].get("deletionTimestamp")) or publish_unready
+            pod for pod in pods if (meta.is_ready(pod) and not meta.is_terminating(pod)) or publish_unready
         ]
         unready_pods = [pod for pod in pods if pod not in ready_pods]
         await self._write_endpoints(service, ready_pods, unready_pods)
@@ -79,29 +71,18 @@ class EndpointsController(Controller):
             subset["ports"] = ports
         subsets = [subset] if ready_pods or unready_pods else []
         existing = self._endpoints.get(meta.get_namespace(service), meta.get_name(service))
-        if existing is not None and (existing.get("subsets") or []) == subsets:
-            return
-        body: Object = {
-            "apiVersion": "v1",
-            "kind": "Endpoints",
-            "metadata": {
-                "name": meta.get_name(service),
-                "namespace": meta.get_namespace(service),
-                "labels": service["metadata"].get("labels") or {},
-            },
-            "subsets": subsets,
-        }
+        metadata = {key: service["metadata"][key] for key in ("name", "namespace")}
+        metadata["labels"] = selectors.get_labels(service)
         if existing is None:
-            self._endpoints.put(await self.client.create(ENDPOINTS, body))
-        else:
-            body["metadata"]["resourceVersion"] = existing["metadata"]["resourceVersion"]
-            self._endpoints.put(await self.client.update(ENDPOINTS, body))
+            await self._endpoints.create({"metadata": metadata, "subsets": subsets})
+        elif (existing.get("subsets") or []) != subsets:
+            await self._endpoints.update(existing, metadata=existing["metadata"] | metadata, subsets=subsets)
 
     async def _write_slice(self, service: Object, pods: list[Object], publish_unready: bool) -> None:
         name = f"{meta.get_name(service)}-{service['metadata']['uid'][:5]}"
         endpoints = []
         for pod in pods:
-            terminating = bool(pod["metadata"].get("deletionTimestamp"))
+            terminating = meta.is_terminating(pod)
             ready = meta.is_ready(pod)
             endpoints.append(
                 {
@@ -116,8 +97,6 @@ class EndpointsController(Controller):
                 }
             )
         body: Object = {
-            "apiVersion": "discovery.k8s.io/v1",
-            "kind": "EndpointSlice",
             "metadata": {
                 "name": name,
                 "namespace": meta.get_namespace(service),
@@ -125,9 +104,7 @@ class EndpointsController(Controller):
                     "kubernetes.io/service-name": meta.get_name(service),
                     "endpointslice.kubernetes.io/managed-by": "endpointslice-controller.k8s.io",
                 },
-                "ownerReferences": [
-                    build_owner_reference({"apiVersion": "v1", "kind": "Service", **service})
-                ],
+                "ownerReferences": [build_owner_reference(service)],
             },
             "addressType": "IPv4",
             "endpoints": endpoints,
@@ -142,14 +119,10 @@ class EndpointsController(Controller):
         }
         existing = self._slices.get(meta.get_namespace(service), name)
         if existing is None:
-            try:
-                self._slices.put(await self.client.create(SLICES, body))
-            except KubeError as error:
-                if error.code != 409:
-                    raise
+            with ignore_status(409):
+                await self._slices.create(body)
         elif (existing.get("endpoints") or []) != endpoints or existing.get("ports") != body["ports"]:
-            body["metadata"]["resourceVersion"] = existing["metadata"]["resourceVersion"]
-            self._slices.put(await self.client.update(SLICES, body))
+            await self._slices.update(existing, endpoints=endpoints, ports=body["ports"])
 
 
 def _build_target_ref(pod: Object) -> Object:

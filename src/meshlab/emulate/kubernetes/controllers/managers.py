@@ -24,6 +24,7 @@ from meshlab.emulate.kubernetes.controllers.replicas import (
 from meshlab.emulate.kubernetes.controllers.scheduler import PodScheduler
 from meshlab.emulate.kubernetes.controllers.statefulset import StatefulSetController
 from meshlab.emulate.kubernetes.controllers.volumes import VolumeBinder
+from meshlab.emulate.processes.tasks import cancel_and_wait
 
 
 @dataclass(frozen=True)
@@ -36,9 +37,7 @@ class ManagerTimes:
     """How long a pod's node must be missing before the pod is deleted."""
 
 
-async def _run_controllers(
-    client: KubeClient, informers: InformerFactory, controllers: Sequence[Controller]
-) -> None:
+async def _run_controllers(informers: InformerFactory, controllers: Sequence[Controller]) -> None:
     tasks = [asyncio.create_task(controller.run(), name=controller.name) for controller in controllers]
     try:
         await asyncio.gather(*tasks)
@@ -94,10 +93,7 @@ class EmulatedManagers:
 
     async def stop(self) -> None:
         """Stop both components without releasing their leases, as in a machine crash."""
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
-        self._tasks = []
+        await cancel_and_wait(*self._tasks)
         await self._manager.close()
         await self._scheduler.close()
 
@@ -120,8 +116,8 @@ class EmulatedManagers:
             NamespaceController(informers, self._ca_pem),
             GarbageCollector(informers),
         ]
-        await _run_controllers(self._manager, informers, controllers)
+        await _run_controllers(informers, controllers)
 
     async def _run_scheduler(self) -> None:
         informers = InformerFactory(self._scheduler)
-        await _run_controllers(self._scheduler, informers, [PodScheduler(informers)])
+        await _run_controllers(informers, [PodScheduler(informers)])

@@ -13,14 +13,11 @@ from dataclasses import dataclass
 
 from meshlab.emulate.kubernetes.client.client import KubeError
 from meshlab.emulate.kubernetes.client.informer import InformerFactory
-from meshlab.emulate.kubernetes.controllers.base import Controller, KubeEventRecorder, log, set_condition
-from meshlab.emulate.kubernetes.controllers.scheduler_filters import get_node_labels
-from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
+from meshlab.emulate.kubernetes.controllers.base import Controller, log
+from meshlab.emulate.kubernetes.controllers.scheduler_filters import tolerates
+from meshlab.emulate.kubernetes.objects import meta, selectors
 from meshlab.emulate.kubernetes.objects.status import Object
 
-NODES = RESOURCES_BY_PATH[("", "v1", "nodes")]
-PODS = RESOURCES_BY_PATH[("", "v1", "pods")]
 UNREACHABLE = "node.kubernetes.io/unreachable"
 NOT_READY = "node.kubernetes.io/not-ready"
 _CONDITIONS = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
@@ -51,15 +48,14 @@ class _ObservedHeartbeat:
 class NodeLifecycleController(Controller):
     """Monitor heartbeats, set conditions and taints, and evict pods whose tolerations have expired."""
 
-    name = "node-lifecycle-controller"
+    name = "node-controller"
 
-    def __init__(self, informers: InformerFactory, times: NodeTimes | None = None) -> None:
+    def __init__(self, informers: InformerFactory, times: NodeTimes) -> None:
         super().__init__(informers)
-        self._times = times or NodeTimes()
+        self._times = times
         self._nodes = self.watch_resource("nodes")
         self._leases = self.watch_resource("leases", "coordination.k8s.io")
         self._pods = self.watch_resource("pods")
-        self._recorder = KubeEventRecorder(self.client, "node-controller")
         self._heartbeats: dict[str, _ObservedHeartbeat] = {}
         self._next_eviction: dict[str, float] = {}
         """By zone, the earliest time at which another node may get a NoExecute taint."""
@@ -68,7 +64,7 @@ class NodeLifecycleController(Controller):
         self._all_zones_down = False
 
     async def run(self) -> None:
-        await self._informers.wait_for_sync(self._watched_informers)
+        await self._wait_for_caches()
         while True:
             try:
                 await self.sync()
@@ -78,8 +74,8 @@ class NodeLifecycleController(Controller):
 
     async def sync(self) -> None:
         now = asyncio.get_running_loop().time()
-        for node in list(self._nodes.items.values()):
-            await self.run_or_requeue([self._monitor(node, now)])
+        for node in self._nodes.values():
+            await self.run_or_requeue(self._monitor(node, now))
         self._heartbeats = {
             name: heartbeat for name, heartbeat in self._heartbeats.items() if name in self._nodes.items
         }
@@ -91,8 +87,8 @@ class NodeLifecycleController(Controller):
         self._all_zones_down = bool(zones) and down_zones == set(zones)
         if self._all_zones_down and not was_all_down:
             log.warning("all zones are down: evictions stop")
-        for node in list(self._nodes.items.values()):
-            await self.run_or_requeue([self._update_taints(node, now, zones)])
+        for node in self._nodes.values():
+            await self.run_or_requeue(self._update_taints(node, now, zones))
         await self._evict(now)
 
     async def _monitor(self, node: Object, now: float) -> None:
@@ -110,11 +106,11 @@ class NodeLifecycleController(Controller):
             ready_condition is not None and ready_condition["status"] == "Unknown"
         ):
             return
-        conditions = [dict(condition) for condition in node.get("status", {}).get("conditions") or ()]
+        conditions = meta.copy_conditions(node)
         for condition_type in _CONDITIONS:
-            old = next((condition for condition in conditions if condition["type"] == condition_type), None)
+            old = meta.find_condition(node, condition_type)
             never_reported = old is None
-            set_condition(
+            meta.set_condition(
                 conditions,
                 {
                     "type": condition_type,
@@ -124,12 +120,10 @@ class NodeLifecycleController(Controller):
                     if never_reported
                     else "Kubelet stopped posting node status.",
                     "lastHeartbeatTime": (old or {}).get("lastHeartbeatTime", meta.now()),
-                    "lastTransitionTime": meta.now(),
                 },
             )
-        body = {**node, "status": {**node.get("status", {}), "conditions": conditions}}
-        updated_node = await self.client.update(NODES, body, "status")
-        self._nodes.put(updated_node)
+        status = node.get("status", {}) | {"conditions": conditions}
+        updated_node = await self._nodes.set_status(node, status)
         ready_condition = meta.find_condition(updated_node, "Ready")
         self._heartbeats[name] = _ObservedHeartbeat(
             (heartbeat[0], (ready_condition or {}).get("lastHeartbeatTime", "")), last_observation.observed_at
@@ -140,25 +134,22 @@ class NodeLifecycleController(Controller):
         await self._mark_pods_not_ready(name)
 
     async def _mark_pods_not_ready(self, node: str) -> None:
-        for pod in list(self._pods.items.values()):
+        for pod in self._pods.values():
             if pod["spec"].get("nodeName") == node and meta.is_ready(pod):
                 condition = {"type": "Ready", "status": "False", "lastTransitionTime": meta.now()}
                 body = {"status": {"conditions": [condition]}}
-                await self.run_or_requeue(
-                    [self.client.patch(PODS, meta.get_namespace(pod), meta.get_name(pod), body, "status")]
-                )
+                await self.run_or_requeue(self._pods.patch(pod, body, "status"))
 
     def _get_zone(self, node: Object) -> str:
-        labels = get_node_labels(node)
+        labels = selectors.get_labels(node)
         return f"{labels.get('topology.kubernetes.io/region', '')}:{labels.get('topology.kubernetes.io/zone', '')}"
 
     def _count_nodes_by_zone(self) -> dict[str, tuple[int, int]]:
         """Return the (unready, ready) node counts of each zone."""
         counts: dict[str, tuple[int, int]] = {}
-        for node in self._nodes.items.values():
+        for node in self._nodes.values():
             unready_count, ready_count = counts.get(self._get_zone(node), (0, 0))
-            ready_condition = meta.find_condition(node, "Ready")
-            if ready_condition is not None and ready_condition["status"] == "True":
+            if meta.is_ready(node):
                 ready_count += 1
             else:
                 unready_count += 1
@@ -191,20 +182,16 @@ class NodeLifecycleController(Controller):
         if state != "True":
             key = UNREACHABLE if state == "Unknown" else NOT_READY
             taints.append(_get_or_create_taint(old_taints, key, "NoSchedule"))
-            already_tainted = any(
-                taint["key"] == key and taint["effect"] == "NoExecute" for taint in old_taints
-            )
             has_eviction_taint = any(
                 taint["key"] in (UNREACHABLE, NOT_READY) and taint["effect"] == "NoExecute"
                 for taint in old_taints
             )
             if not self._all_zones_down and (
-                already_tainted or has_eviction_taint or self._acquire_eviction_slot(node, now, zones)
+                has_eviction_taint or self._acquire_eviction_slot(node, now, zones)
             ):
                 taints.append(_get_or_create_taint(old_taints, key, "NoExecute"))
         if taints != old_taints:
-            body = {**node, "spec": {**node["spec"], "taints": taints}}
-            self._nodes.put(await self.client.update(NODES, body))
+            await self._nodes.update(node, spec=node["spec"] | {"taints": taints})
 
     def _acquire_eviction_slot(self, node: Object, now: float, zones: dict[str, tuple[int, int]]) -> bool:
         zone = self._get_zone(node)
@@ -216,7 +203,7 @@ class NodeLifecycleController(Controller):
 
     async def _evict(self, now: float) -> None:
         active_keys = set()
-        for pod in list(self._pods.items.values()):
+        for pod in self._pods.values():
             node = self._nodes.items.get(pod["spec"].get("nodeName", ""))
             if node is None or meta.is_finished(pod):
                 continue
@@ -227,7 +214,7 @@ class NodeLifecycleController(Controller):
                 active_keys.add(key)
                 tainted_since = self._tainted_since.setdefault(key, now)
                 toleration_s = _get_toleration_seconds(pod, taint)
-                if toleration_s is None or pod["metadata"].get("deletionTimestamp"):
+                if toleration_s is None or meta.is_terminating(pod):
                     continue
                 if now - tainted_since >= toleration_s:
                     await self._delete(pod)
@@ -243,14 +230,8 @@ class NodeLifecycleController(Controller):
             "message": "Taint manager: deleting due to NoExecute taint",
             "lastTransitionTime": meta.now(),
         }
-        namespace = meta.get_namespace(pod)
-        name = meta.get_name(pod)
-        await self.run_or_requeue(
-            [
-                self.client.patch(PODS, namespace, name, {"status": {"conditions": [condition]}}, "status"),
-                self.client.delete(PODS, namespace, name, {"preconditions": {"uid": pod["metadata"]["uid"]}}),
-            ]
-        )
+        await self.run_or_requeue(self._pods.patch(pod, {"status": {"conditions": [condition]}}, "status"))
+        await self.run_or_requeue(self._pods.delete(pod))
 
 
 def _get_or_create_taint(taints: list[Object], key: str, effect: str) -> Object:
@@ -260,8 +241,6 @@ def _get_or_create_taint(taints: list[Object], key: str, effect: str) -> Object:
 
 def _get_toleration_seconds(pod: Object, taint: Object) -> float | None:
     """Return how long a pod tolerates a NoExecute taint: None if indefinitely, 0 if not at all."""
-    from meshlab.emulate.kubernetes.controllers.scheduler_filters import tolerates
-
     matching_tolerations = [
         toleration for toleration in pod["spec"].get("tolerations") or () if tolerates([toleration], taint)
     ]

@@ -1,91 +1,49 @@
 """The controllers for stateless workloads: Deployments, ReplicaSets and DaemonSets."""
 
 import copy
-import math
 
 from meshlab.emulate.kubernetes.client.informer import InformerFactory
 from meshlab.emulate.kubernetes.controllers.base import (
-    Controller,
-    KubeEventRecorder,
+    WorkloadController,
     build_owner_reference,
+    build_pod,
     is_owned_by,
-    set_condition,
+    resolve_int_or_percent,
 )
 from meshlab.emulate.kubernetes.controllers.scheduler_filters import SchedulerSnapshot, run_filters
 from meshlab.emulate.kubernetes.controllers.statefulset import hash_pod_template
 from meshlab.emulate.kubernetes.objects import meta, selectors
-from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
-DEPLOYMENTS = RESOURCES_BY_PATH[("apps", "v1", "deployments")]
-REPLICA_SETS = RESOURCES_BY_PATH[("apps", "v1", "replicasets")]
-DAEMON_SETS = RESOURCES_BY_PATH[("apps", "v1", "daemonsets")]
-PODS = RESOURCES_BY_PATH[("", "v1", "pods")]
 _TEMPLATE_HASH_LABEL = "pod-template-hash"
+_REVISION_ANNOTATION = "deployment.kubernetes.io/revision"
 
 
-def _build_pod_from_template(owner: Object, extra_labels: dict[str, str]) -> Object:
-    template = copy.deepcopy(owner["spec"]["template"])
-    metadata = template.setdefault("metadata", {})
-    metadata |= {
-        "generateName": f"{meta.get_name(owner)}-",
-        "namespace": meta.get_namespace(owner),
-        "ownerReferences": [build_owner_reference(owner)],
-    }
-    metadata["labels"] = {**(metadata.get("labels") or {}), **extra_labels}
-    return {"apiVersion": "v1", "kind": "Pod", **template}
-
-
-def _resolve_int_or_percent(value: int | str, total: int, *, round_up: bool) -> int:
-    if isinstance(value, int):
-        return value
-    exact = int(value.rstrip("%")) * total / 100
-    return math.ceil(exact) if round_up else math.floor(exact)
-
-
-class ReplicaSetController(Controller):
+class ReplicaSetController(WorkloadController):
     """Maintain the desired number of pods for each ReplicaSet."""
 
     name = "replicaset-controller"
+    plural = "replicasets"
 
-    def __init__(self, informers: InformerFactory) -> None:
-        super().__init__(informers)
-        self._sets = self.watch_resource("replicasets", "apps")
-        self._pods = self.watch_resource("pods")
-        self._recorder = KubeEventRecorder(self.client, "replicaset-controller")
+    def _list_active_pods(self, replica_set: Object) -> list[Object]:
+        return [pod for pod in self.list_pods(replica_set) if not meta.is_terminating(pod)]
 
-    async def sync(self) -> None:
-        for replica_set in list(self._sets.items.values()):
-            if not replica_set["metadata"].get("deletionTimestamp"):
-                await self.run_or_requeue([self._sync_replica_set(replica_set)])
-
-    def _list_owned_pods(self, replica_set: Object) -> list[Object]:
-        return [
-            pod
-            for pod in self._pods.items.values()
-            if is_owned_by(pod, replica_set) and not meta.is_finished(pod)
-        ]
-
-    async def _sync_replica_set(self, replica_set: Object) -> None:
-        active_pods = [
-            pod for pod in self._list_owned_pods(replica_set) if not pod["metadata"].get("deletionTimestamp")
-        ]
+    async def sync_workload(self, replica_set: Object) -> None:
+        active_pods = self._list_active_pods(replica_set)
         desired_replicas = replica_set["spec"].get("replicas", 1)
         for _ in range(desired_replicas - len(active_pods)):
-            pod = await self.client.create(PODS, _build_pod_from_template(replica_set, {}))
-            self._pods.put(pod)
+            pod = build_pod(replica_set, {}, generateName=f"{meta.get_name(replica_set)}-")
+            pod = await self._pods.create(pod)
             message = f"Created pod: {meta.get_name(pod)}"
             await self._recorder.record(replica_set, "Normal", "SuccessfulCreate", message)
         deletion_order = sorted(
             active_pods, key=lambda pod: (meta.is_ready(pod), bool(pod["spec"].get("nodeName")))
         )
         for pod in deletion_order[: max(0, len(active_pods) - desired_replicas)]:
-            await self.client.delete(PODS, meta.get_namespace(pod), meta.get_name(pod))
+            await self._pods.delete(pod)
             message = f"Deleted pod: {meta.get_name(pod)}"
             await self._recorder.record(replica_set, "Normal", "SuccessfulDelete", message)
-        active_pods = [
-            pod for pod in self._list_owned_pods(replica_set) if not pod["metadata"].get("deletionTimestamp")
-        ]
+        active_pods = self._list_active_pods(replica_set)
         ready_count = sum(meta.is_ready(pod) for pod in active_pods)
         status = {
             "replicas": len(active_pods),
@@ -95,34 +53,25 @@ class ReplicaSetController(Controller):
             "observedGeneration": replica_set["metadata"].get("generation", 1),
         }
         status = {k: v for k, v in status.items() if v or k == "replicas"}
-        if replica_set.get("status") != status:
-            self._sets.put(
-                await self.client.update(REPLICA_SETS, {**replica_set, "status": status}, "status")
-            )
+        await self._workloads.set_status(replica_set, status)
 
 
-class DeploymentController(Controller):
+class DeploymentController(WorkloadController):
     """Roll out Deployments by scaling their old and new ReplicaSets."""
 
     name = "deployment-controller"
+    plural = "deployments"
 
     def __init__(self, informers: InformerFactory) -> None:
         super().__init__(informers)
-        self._deployments = self.watch_resource("deployments", "apps")
         self._sets = self.watch_resource("replicasets", "apps")
-        self._recorder = KubeEventRecorder(self.client, "deployment-controller")
 
-    async def sync(self) -> None:
-        for deployment in list(self._deployments.items.values()):
-            if not deployment["metadata"].get("deletionTimestamp"):
-                await self.run_or_requeue([self._sync_deployment(deployment)])
-
-    async def _sync_deployment(self, deployment: Object) -> None:
+    async def sync_workload(self, deployment: Object) -> None:
         spec = deployment["spec"]
         pod_hash = hash_pod_template(deployment["spec"]["template"])
         name = f"{meta.get_name(deployment)}-{pod_hash}"
         owned_sets = [
-            replica_set for replica_set in self._sets.items.values() if is_owned_by(replica_set, deployment)
+            replica_set for replica_set in self._sets.values() if is_owned_by(replica_set, deployment)
         ]
         new_set = next(
             (replica_set for replica_set in owned_sets if meta.get_name(replica_set) == name), None
@@ -139,10 +88,8 @@ class DeploymentController(Controller):
             )
         # The Recreate strategy is approximated by a rolling update that may take down all pods.
         rolling_update = spec["strategy"].get("rollingUpdate") or {"maxSurge": 0, "maxUnavailable": "100%"}
-        max_surge = _resolve_int_or_percent(
-            rolling_update.get("maxSurge", "25%"), desired_replicas, round_up=True
-        )
-        max_unavailable = _resolve_int_or_percent(
+        max_surge = resolve_int_or_percent(rolling_update.get("maxSurge", "25%"), desired_replicas)
+        max_unavailable = resolve_int_or_percent(
             rolling_update.get("maxUnavailable", "25%"), desired_replicas, round_up=False
         )
         if not max_surge and not max_unavailable:
@@ -184,36 +131,24 @@ class DeploymentController(Controller):
         template["metadata"]["labels"] = labels
         selector = copy.deepcopy(deployment["spec"]["selector"])
         selector["matchLabels"] = {**(selector.get("matchLabels") or {}), _TEMPLATE_HASH_LABEL: pod_hash}
-        revision = 1 + max(
-            (
-                int(
-                    (replica_set["metadata"].get("annotations") or {}).get(
-                        "deployment.kubernetes.io/revision", 0
-                    )
-                )
-                for replica_set in self._sets.items.values()
-                if is_owned_by(replica_set, deployment)
-            ),
-            default=0,
-        )
+        revisions = [
+            int((replica_set["metadata"].get("annotations") or {}).get(_REVISION_ANNOTATION, 0))
+            for replica_set in self._sets.values()
+            if is_owned_by(replica_set, deployment)
+        ]
+        annotations = {_REVISION_ANNOTATION: str(max(revisions, default=0) + 1)}
         body = {
-            "apiVersion": "apps/v1",
-            "kind": "ReplicaSet",
             "metadata": {
                 "name": name,
                 "namespace": meta.get_namespace(deployment),
                 "labels": labels,
-                "annotations": {"deployment.kubernetes.io/revision": str(revision)},
+                "annotations": annotations,
                 "ownerReferences": [build_owner_reference(deployment)],
             },
             "spec": {"replicas": replicas, "selector": selector, "template": template},
         }
-        new_set = await self.client.create(REPLICA_SETS, body)
-        self._sets.put(new_set)
-        revision_patch = {"metadata": {"annotations": {"deployment.kubernetes.io/revision": str(revision)}}}
-        await self.client.patch(
-            DEPLOYMENTS, meta.get_namespace(deployment), meta.get_name(deployment), revision_patch
-        )
+        new_set = await self._sets.create(body)
+        await self._workloads.patch(deployment, {"metadata": {"annotations": annotations}})
         await self._record_scaling_event(deployment, new_set, 0, replicas)
         return new_set
 
@@ -221,9 +156,7 @@ class DeploymentController(Controller):
         old_replicas = replica_set["spec"].get("replicas", 0)
         if old_replicas == replicas:
             return replica_set
-        body = {**replica_set, "spec": {**replica_set["spec"], "replicas": replicas}}
-        updated = await self.client.update(REPLICA_SETS, body)
-        self._sets.put(updated)
+        updated = await self._sets.update(replica_set, spec=replica_set["spec"] | {"replicas": replicas})
         await self._record_scaling_event(deployment, updated, old_replicas, replicas)
         return updated
 
@@ -246,17 +179,14 @@ class DeploymentController(Controller):
 
         all_sets = [new_set, *old_sets]
         available_replicas = sum_status_field("availableReplicas", all_sets)
-        conditions = [dict(condition) for condition in deployment.get("status", {}).get("conditions") or ()]
+        conditions = meta.copy_conditions(deployment)
         rolling_update = deployment["spec"]["strategy"].get("rollingUpdate") or {}
-        min_available = desired_replicas - _resolve_int_or_percent(
+        min_available = desired_replicas - resolve_int_or_percent(
             rolling_update.get("maxUnavailable", 0), desired_replicas, round_up=False
         )
         is_available = available_replicas >= min_available
-        is_rolled_out = (
-            sum_status_field("updatedReplicas", [new_set]) == desired_replicas
-            or sum_status_field("replicas", [new_set]) == desired_replicas
-        )
-        set_condition(
+        is_rolled_out = sum_status_field("replicas", [new_set]) == desired_replicas
+        meta.set_condition(
             conditions,
             {
                 "type": "Available",
@@ -266,7 +196,7 @@ class DeploymentController(Controller):
                 "lastUpdateTime": meta.now(),
             },
         )
-        set_condition(
+        meta.set_condition(
             conditions,
             {
                 "type": "Progressing",
@@ -290,8 +220,7 @@ class DeploymentController(Controller):
         status = {k: v for k, v in status.items() if v}
         old_status = deployment.get("status") or {}
         if _strip_timestamps(old_status) != _strip_timestamps(status):
-            updated = await self.client.update(DEPLOYMENTS, {**deployment, "status": status}, "status")
-            self._deployments.put(updated)
+            await self._workloads.set_status(deployment, status)
 
 
 def _strip_timestamps(status: Object) -> Object:
@@ -303,26 +232,19 @@ def _strip_timestamps(status: Object) -> Object:
     return stripped
 
 
-class DaemonSetController(Controller):
+class DaemonSetController(WorkloadController):
     """Run one pod of each DaemonSet on every eligible node."""
 
     name = "daemonset-controller"
+    plural = "daemonsets"
 
     def __init__(self, informers: InformerFactory) -> None:
         super().__init__(informers)
-        self._sets = self.watch_resource("daemonsets", "apps")
-        self._pods = self.watch_resource("pods")
         self._nodes = self.watch_resource("nodes")
 
-    async def sync(self) -> None:
-        for daemon_set in list(self._sets.items.values()):
-            if not daemon_set["metadata"].get("deletionTimestamp"):
-                await self.run_or_requeue([self._sync_daemon_set(daemon_set)])
-
     def _build_pod(self, daemon_set: Object, node: str) -> Object:
-        pod = _build_pod_from_template(
-            daemon_set, {"controller-revision-hash": hash_pod_template(daemon_set["spec"]["template"])}
-        )
+        labels = {"controller-revision-hash": hash_pod_template(daemon_set["spec"]["template"])}
+        pod = build_pod(daemon_set, labels, generateName=f"{meta.get_name(daemon_set)}-")
         spec = pod["spec"]
         node_term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]}
         affinity = spec.setdefault("affinity", {}).setdefault("nodeAffinity", {})
@@ -338,15 +260,11 @@ class DaemonSetController(Controller):
             )
         return pod
 
-    async def _sync_daemon_set(self, daemon_set: Object) -> None:
-        owned_pods = [
-            pod
-            for pod in self._pods.items.values()
-            if is_owned_by(pod, daemon_set) and not meta.is_finished(pod)
-        ]
+    async def sync_workload(self, daemon_set: Object) -> None:
+        owned_pods = self.list_pods(daemon_set)
         pods_by_node = {_get_target_node(pod): pod for pod in owned_pods}
         eligible_nodes = []
-        for node in list(self._nodes.items.values()):  # Copy: nodes can join during an await.
+        for node in self._nodes.values():
             pod = self._build_pod(daemon_set, meta.get_name(node))
             constraints_only = {
                 **pod,
@@ -355,7 +273,7 @@ class DaemonSetController(Controller):
             if not run_filters(constraints_only, node, SchedulerSnapshot([node], [])).reasons:
                 eligible_nodes.append(meta.get_name(node))
                 if meta.get_name(node) not in pods_by_node:
-                    self._pods.put(await self.client.create(PODS, pod))
+                    await self._pods.create(pod)
         revision = hash_pod_template(daemon_set["spec"]["template"])
         for node_name, pod in pods_by_node.items():
             is_current = selectors.get_labels(pod).get("controller-revision-hash") == revision
@@ -363,10 +281,8 @@ class DaemonSetController(Controller):
             needs_update = (
                 uses_rolling_update and not is_current and all(meta.is_ready(pod) for pod in owned_pods)
             )
-            if (node_name not in eligible_nodes or needs_update) and not pod["metadata"].get(
-                "deletionTimestamp"
-            ):
-                await self.client.delete(PODS, meta.get_namespace(pod), meta.get_name(pod))
+            if (node_name not in eligible_nodes or needs_update) and not meta.is_terminating(pod):
+                await self._pods.delete(pod)
                 # Update one pod per pass.
                 if needs_update:
                     break
@@ -392,8 +308,7 @@ class DaemonSetController(Controller):
             "numberReady",
         )
         status = {k: v for k, v in status.items() if v or k in required_fields}
-        if daemon_set.get("status") != status:
-            self._sets.put(await self.client.update(DAEMON_SETS, {**daemon_set, "status": status}, "status"))
+        await self._workloads.set_status(daemon_set, status)
 
 
 def _get_target_node(pod: Object) -> str:

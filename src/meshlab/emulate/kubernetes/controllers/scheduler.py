@@ -4,30 +4,30 @@ As in kube-scheduler, a binding is "assumed" if it has been written but the cach
 """
 
 import time
+from collections import Counter
 
-from meshlab.emulate.kubernetes.client.client import STRATEGIC_MERGE_PATCH, KubeError
+from meshlab.emulate.kubernetes.client.client import ignore_status
 from meshlab.emulate.kubernetes.client.informer import InformerFactory
-from meshlab.emulate.kubernetes.controllers.base import Controller, KubeEventRecorder
+from meshlab.emulate.kubernetes.controllers.base import Controller
 from meshlab.emulate.kubernetes.controllers.scheduler_filters import (
     NodeFilterResult,
     SchedulerSnapshot,
+    build_claim_ref,
     check_pod_claims,
     format_scheduling_failure,
+    is_claimed_by,
     run_filters,
 )
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
-PODS = RESOURCES_BY_PATH[("", "v1", "pods")]
-VOLUMES = RESOURCES_BY_PATH[("", "v1", "persistentvolumes")]
 _ASSUMED_POD_TTL_S = 30.0
 
 
 class PodScheduler(Controller):
     """Bind pods to nodes and reserve volumes for their claims."""
 
-    name = "scheduler"
+    name = "default-scheduler"
     resync_s = 60.0
 
     def __init__(self, informers: InformerFactory) -> None:
@@ -37,7 +37,6 @@ class PodScheduler(Controller):
         self._volumes = self.watch_resource("persistentvolumes")
         self._claims = self.watch_resource("persistentvolumeclaims")
         self._classes = self.watch_resource("storageclasses", "storage.k8s.io")
-        self._recorder = KubeEventRecorder(self.client, "default-scheduler")
         self._assumed_bindings: dict[str, tuple[str, float]] = {}
         """The (node name, monotonic time) of each assumed binding, by pod UID."""
         self._last_failure_messages: dict[str, str] = {}
@@ -45,9 +44,9 @@ class PodScheduler(Controller):
     async def sync(self) -> None:
         pending_pods = [
             pod
-            for pod in self._pods.items.values()
+            for pod in self._pods.values()
             if not pod["spec"].get("nodeName")
-            and not pod["metadata"].get("deletionTimestamp")
+            and not meta.is_terminating(pod)
             and not meta.is_finished(pod)
             and not pod["spec"].get("schedulingGates")
             and pod["spec"].get("schedulerName", "default-scheduler") == "default-scheduler"
@@ -68,7 +67,7 @@ class PodScheduler(Controller):
         """Return the cluster state, including recent bindings that the cache does not show yet."""
         now = time.monotonic()
         pods = []
-        for pod in self._pods.items.values():
+        for pod in self._pods.values():
             assumed_binding = self._assumed_bindings.get(pod["metadata"]["uid"])
             if pod["spec"].get("nodeName"):
                 self._assumed_bindings.pop(pod["metadata"]["uid"], None)
@@ -93,25 +92,16 @@ class PodScheduler(Controller):
         problem = check_pod_claims(pod, snapshot)
         node_count = len(snapshot.nodes)
         if problem is not None:
-            preemption_note = (
-                f"preemption: 0/{node_count} nodes are available: "
-                f"{node_count} Preemption is not helpful for scheduling."
-            )
-            await self._mark_unschedulable(
-                pod, f"0/{node_count} nodes are available: {problem}. {preemption_note}"
-            )
+            await self._mark_unschedulable(pod, format_scheduling_failure(node_count, problem))
             return
         filter_results: list[tuple[Object, NodeFilterResult]] = [
             (node, run_filters(pod, node, snapshot)) for node in snapshot.nodes
         ]
         feasible_nodes = [(node, result) for node, result in filter_results if not result.reasons]
         if not feasible_nodes:
-            await self._mark_unschedulable(
-                pod,
-                format_scheduling_failure(
-                    node_count, [reason for _, result in filter_results for reason in result.reasons]
-                ),
-            )
+            counts = Counter(reason for _, result in filter_results for reason in result.reasons)
+            problem = ", ".join(sorted(f"{count} {reason}" for reason, count in counts.items()))
+            await self._mark_unschedulable(pod, format_scheduling_failure(node_count, problem))
             return
         node, filter_result = min(
             feasible_nodes, key=lambda pair: (len(snapshot.list_pods_on(pair[0])), meta.get_name(pair[0]))
@@ -123,26 +113,16 @@ class PodScheduler(Controller):
         for claim_key, volume_name in filter_result.volumes:
             claim = self._claims.items[claim_key]
             volume = self._volumes.items[volume_name]
-            if (volume["spec"].get("claimRef") or {}).get("uid") == claim["metadata"]["uid"]:
+            if is_claimed_by(volume, claim):
                 continue
-            reference = {
-                "kind": "PersistentVolumeClaim",
-                "apiVersion": "v1",
-                "namespace": meta.get_namespace(claim),
-                "name": meta.get_name(claim),
-                "uid": claim["metadata"]["uid"],
-                "resourceVersion": claim["metadata"]["resourceVersion"],
-            }
             body = {
                 "metadata": {
                     "resourceVersion": volume["metadata"]["resourceVersion"],
                     "annotations": {"pv.kubernetes.io/bound-by-controller": "yes"},
                 },
-                "spec": {"claimRef": reference},
+                "spec": {"claimRef": build_claim_ref(claim)},
             }
-            self._volumes.put(
-                await self.client.patch(VOLUMES, "", volume_name, body, kind=STRATEGIC_MERGE_PATCH)
-            )
+            self._volumes.put(await self._volumes.patch(volume, body))
         if filter_result.volumes:
             return
         namespace = meta.get_namespace(pod)
@@ -154,16 +134,12 @@ class PodScheduler(Controller):
             "target": {"apiVersion": "v1", "kind": "Node", "name": node},
         }
         path = f"/api/v1/namespaces/{namespace}/pods/{name}/binding"
-        try:
+        with ignore_status(404, 409):
             await self.client.request("POST", path, body=binding)
-        except KubeError as error:
-            if error.code not in (404, 409):
-                raise
-            return
-        self._assumed_bindings[pod["metadata"]["uid"]] = (node, time.monotonic())
-        self._last_failure_messages.pop(pod["metadata"]["uid"], None)
-        message = f"Successfully assigned {namespace}/{name} to {node}"
-        await self._recorder.record(pod, "Normal", "Scheduled", message)
+            self._assumed_bindings[pod["metadata"]["uid"]] = (node, time.monotonic())
+            self._last_failure_messages.pop(pod["metadata"]["uid"], None)
+            message = f"Successfully assigned {namespace}/{name} to {node}"
+            await self._recorder.record(pod, "Normal", "Scheduled", message)
 
     async def _mark_unschedulable(self, pod: Object, message: str) -> None:
         uid = pod["metadata"]["uid"]
@@ -178,9 +154,5 @@ class PodScheduler(Controller):
             "message": message,
             "lastTransitionTime": meta.now(),
         }
-        body = {"status": {"conditions": [condition]}}
-        try:
-            await self.client.patch(PODS, meta.get_namespace(pod), meta.get_name(pod), body, "status")
-        except KubeError as error:
-            if error.code not in (404, 409):
-                raise
+        with ignore_status(404, 409):
+            await self._pods.patch(pod, {"status": {"conditions": [condition]}}, "status")

@@ -3,13 +3,13 @@
 The ``_check_*`` functions return kube-scheduler's reasons for rejecting a node, if there are any.
 """
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from meshlab.emulate.kubernetes.objects import meta, selectors
-from meshlab.emulate.kubernetes.objects.defaults import iter_containers
 from meshlab.emulate.kubernetes.objects.status import Object
+from meshlab.model.scheduling.requests import pod_requests
 
 
 @dataclass
@@ -22,8 +22,6 @@ class SchedulerSnapshot:
     claims: Mapping[str, Object] = field(default_factory=dict)
     classes: Mapping[str, Object] = field(default_factory=dict)
     """StorageClasses by name."""
-    reserved_volumes: Mapping[str, str] = field(default_factory=dict)
-    """The key of the claim that each volume is reserved for, by volume name."""
 
     def list_pods_on(self, node: Object) -> list[Object]:
         """Return the unfinished pods on a node."""
@@ -31,13 +29,8 @@ class SchedulerSnapshot:
         return [pod for pod in self.pods if pod["spec"].get("nodeName") == name and not meta.is_finished(pod)]
 
 
-def get_node_labels(node: Object) -> dict[str, str]:
-    labels: dict[str, str] = node["metadata"].get("labels") or {}
-    return labels
-
-
 def _matches_node_term(term: Object, node: Object) -> bool:
-    labels = get_node_labels(node)
+    labels = selectors.get_labels(node)
     if not all(
         selectors.expression_matches(expression, labels) for expression in term.get("matchExpressions") or ()
     ):
@@ -88,7 +81,7 @@ def _check_taints(pod: Object, node: Object) -> str | None:
 
 def _check_node_affinity(pod: Object, node: Object) -> str | None:
     spec = pod["spec"]
-    labels = get_node_labels(node)
+    labels = selectors.get_labels(node)
     if any(labels.get(k) != v for k, v in (spec.get("nodeSelector") or {}).items()):
         return "node(s) didn't match Pod's node affinity/selector"
     node_affinity = (spec.get("affinity") or {}).get("nodeAffinity") or {}
@@ -100,37 +93,18 @@ def _check_node_affinity(pod: Object, node: Object) -> str | None:
     )
 
 
-def compute_pod_requests(pod: Object) -> dict[str, float]:
-    """Return a pod's effective requests by resource name, in cores or bytes."""
-    total: defaultdict[str, float] = defaultdict(float)
-    init_max: defaultdict[str, float] = defaultdict(float)
-    app_container_names = {container["name"] for container in pod["spec"].get("containers") or ()}
-    for container in iter_containers(pod["spec"]):
-        requested = (container.get("resources") or {}).get("requests") or {}
-        amounts = {resource: meta.parse_quantity(quantity) for resource, quantity in requested.items()}
-        if container["name"] in app_container_names:
-            for resource, amount in amounts.items():
-                total[resource] += amount
-        else:
-            for resource, amount in amounts.items():
-                init_max[resource] = max(init_max[resource], amount)
-    for resource, amount in init_max.items():
-        total[resource] = max(total[resource], amount)
-    return total
-
-
 def _check_resources(pod: Object, node: Object, snapshot: SchedulerSnapshot) -> list[str]:
     allocatable = node.get("status", {}).get("allocatable") or {}
     node_pods = snapshot.list_pods_on(node)
     used_amounts: defaultdict[str, float] = defaultdict(float)
     for other_pod in node_pods:
-        for name, amount in compute_pod_requests(other_pod).items():
+        for name, amount in pod_requests(other_pod["spec"]).items():
             used_amounts[name] += amount
     reasons = []
     # 110 is the kubelet's default pod limit.
     if len(node_pods) + 1 > int(meta.parse_quantity(allocatable.get("pods", 110))):
         reasons.append("Too many pods")
-    for name, amount in compute_pod_requests(pod).items():
+    for name, amount in pod_requests(pod["spec"]).items():
         free_amount = meta.parse_quantity(allocatable.get(name, 0)) - used_amounts[name]
         if amount and amount > free_amount + 1e-9:
             reasons.append(f"Insufficient {name}")
@@ -154,8 +128,8 @@ def _term_selects_pod(term: Object, owner: Object, other_pod: Object) -> bool:
 
 
 def _check_inter_pod_affinity(pod: Object, node: Object, snapshot: SchedulerSnapshot) -> str | None:
-    labels_by_node = {meta.get_name(n): get_node_labels(n) for n in snapshot.nodes}
-    labels = get_node_labels(node)
+    labels_by_node = {meta.get_name(n): selectors.get_labels(n) for n in snapshot.nodes}
+    labels = selectors.get_labels(node)
     placed_pods = [
         (other_pod, labels_by_node[other_pod["spec"]["nodeName"]])
         for other_pod in snapshot.pods
@@ -196,17 +170,17 @@ def _check_topology_spread(pod: Object, node: Object, snapshot: SchedulerSnapsho
         if rule["whenUnsatisfiable"] != "DoNotSchedule":
             continue
         key = rule["topologyKey"]
-        labels = get_node_labels(node)
+        labels = selectors.get_labels(node)
         if key not in labels:
             return "node(s) didn't match pod topology spread constraints (missing required label)"
         eligible_nodes = [
             candidate
             for candidate in snapshot.nodes
-            if key in get_node_labels(candidate) and _check_node_affinity(pod, candidate) is None
+            if key in selectors.get_labels(candidate) and _check_node_affinity(pod, candidate) is None
         ]
-        counts = {get_node_labels(candidate)[key]: 0 for candidate in eligible_nodes}
+        counts = {selectors.get_labels(candidate)[key]: 0 for candidate in eligible_nodes}
         domain_by_node = {
-            meta.get_name(candidate): get_node_labels(candidate)[key] for candidate in eligible_nodes
+            meta.get_name(candidate): selectors.get_labels(candidate)[key] for candidate in eligible_nodes
         }
         for other_pod in snapshot.pods:
             domain = domain_by_node.get(other_pod["spec"].get("nodeName", ""))
@@ -264,9 +238,14 @@ def volume_fits(volume: Object, claim: Object) -> bool:
     return meta.parse_quantity(spec["capacity"]["storage"]) >= size
 
 
-def _is_reserved_for(volume: Object, claim: Object) -> bool:
-    uid = (volume["spec"].get("claimRef") or {}).get("uid")
-    return bool(uid) and uid == claim["metadata"]["uid"]
+def build_claim_ref(claim: Object) -> Object:
+    """Build the ``claimRef`` that reserves a volume for a claim."""
+    identity = {key: claim["metadata"][key] for key in ("namespace", "name", "uid", "resourceVersion")}
+    return {"kind": "PersistentVolumeClaim", "apiVersion": "v1", **identity}
+
+
+def is_claimed_by(volume: Object, claim: Object) -> bool:
+    return bool((volume["spec"].get("claimRef") or {}).get("uid") == claim["metadata"]["uid"])
 
 
 def waits_for_consumer(claim: Object, classes: Mapping[str, Object]) -> bool:
@@ -317,13 +296,12 @@ def _select_volumes(pod: Object, node: Object, snapshot: SchedulerSnapshot) -> N
         reserved_volumes = {
             volume_name: candidate
             for volume_name, candidate in snapshot.volumes.items()
-            if _is_reserved_for(candidate, claim)
+            if is_claimed_by(candidate, claim)
         }
         available_volumes = [
             candidate
             for volume_name, candidate in sorted((reserved_volumes or snapshot.volumes).items())
             if volume_name not in claims_by_volume
-            and snapshot.reserved_volumes.get(volume_name) in (None, key)
             and volume_fits(candidate, claim)
             and matches_node_selector((candidate["spec"].get("nodeAffinity") or {}).get("required"), node)
         ]
@@ -357,19 +335,9 @@ def run_filters(pod: Object, node: Object, snapshot: SchedulerSnapshot) -> NodeF
     return volume_result
 
 
-def format_scheduling_failure(node_count: int, reasons: Sequence[str]) -> str:
+def format_scheduling_failure(node_count: int, problem: str) -> str:
     """The FailedScheduling message: ``0/6 nodes are available: 3 node(s) ..., 3 node(s) ....``."""
-    counts = Counter(reasons)
-    text = ", ".join(sorted(f"{count} {reason}" for reason, count in counts.items()))
-    summary = f"0/{node_count} nodes are available" + (
-        f": {text}." if text else ": no nodes available to schedule pods."
-    )
-    preemption_note = (
-        f"preemption: 0/{node_count} nodes are available:"
-        f" {node_count} Preemption is not helpful for scheduling."
-    )
-    return (
-        f"{summary} {preemption_note}"
-        if text
-        else summary.replace(f"0/{node_count} nodes are available: ", "")
-    )
+    if not problem:
+        return "no nodes available to schedule pods."
+    prefix = f"0/{node_count} nodes are available:"
+    return f"{prefix} {problem}. preemption: {prefix} {node_count} Preemption is not helpful for scheduling."

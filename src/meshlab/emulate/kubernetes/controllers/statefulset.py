@@ -1,26 +1,20 @@
 """The StatefulSet controller, which manages pods with stable ordinals, names and volume claims."""
 
-import copy
 import hashlib
 import json
 import re
 
-from meshlab.emulate.kubernetes.client.client import KubeError
+from meshlab.emulate.kubernetes.client.client import KubeError, ignore_status
 from meshlab.emulate.kubernetes.client.informer import InformerFactory
 from meshlab.emulate.kubernetes.controllers.base import (
-    Controller,
-    KubeEventRecorder,
+    WorkloadController,
     build_owner_reference,
+    build_pod,
     is_owned_by,
 )
-from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
+from meshlab.emulate.kubernetes.objects import meta, selectors
 from meshlab.emulate.kubernetes.objects.status import Object
 
-STATEFUL_SETS = RESOURCES_BY_PATH[("apps", "v1", "statefulsets")]
-PODS = RESOURCES_BY_PATH[("", "v1", "pods")]
-CLAIMS = RESOURCES_BY_PATH[("", "v1", "persistentvolumeclaims")]
-REVISIONS = RESOURCES_BY_PATH[("apps", "v1", "controllerrevisions")]
 _REVISION_LABEL = "controller-revision-hash"
 
 
@@ -36,34 +30,22 @@ def parse_ordinal(name: str) -> int:
     return int(match[1]) if match else -1
 
 
-class StatefulSetController(Controller):
+class StatefulSetController(WorkloadController):
     """Create, scale and update the pods of StatefulSets."""
 
     name = "statefulset-controller"
+    plural = "statefulsets"
 
     def __init__(self, informers: InformerFactory) -> None:
         super().__init__(informers)
-        self._sets = self.watch_resource("statefulsets", "apps")
-        self._pods = self.watch_resource("pods")
+        self._revisions = self.watch_resource("controllerrevisions", "apps")
         self._claims = self.watch_resource("persistentvolumeclaims")
-        self._recorder = KubeEventRecorder(self.client, "statefulset-controller")
         self._last_create_errors: dict[str, str] = {}
-        self._known_revisions: set[tuple[str, str]] = set()
-        """The (StatefulSet UID, name) of each ControllerRevision known to exist."""
 
-    async def sync(self) -> None:
-        for stateful_set in list(self._sets.items.values()):
-            if not stateful_set["metadata"].get("deletionTimestamp"):
-                await self.run_or_requeue([self._sync_stateful_set(stateful_set)])
-
-    async def _sync_stateful_set(self, stateful_set: Object) -> None:
+    async def sync_workload(self, stateful_set: Object) -> None:
         spec = stateful_set["spec"]
         update_revision = f"{meta.get_name(stateful_set)}-{hash_pod_template(spec['template'])}"
-        pods = {
-            parse_ordinal(meta.get_name(pod)): pod
-            for pod in self._pods.items.values()
-            if is_owned_by(pod, stateful_set) and not meta.is_finished(pod)
-        }
+        pods = {parse_ordinal(meta.get_name(pod)): pod for pod in self.list_pods(stateful_set)}
         await self._ensure_revision(stateful_set, update_revision)
         await self._delete_finished_pods(stateful_set)
         current_revision = stateful_set.get("status", {}).get("currentRevision") or update_revision
@@ -74,39 +56,27 @@ class StatefulSetController(Controller):
         await self._update_status(stateful_set, update_revision, current_revision, desired_ordinals)
 
     async def _ensure_revision(self, stateful_set: Object, name: str) -> None:
-        known_revisions = self._known_revisions
-        if (stateful_set["metadata"]["uid"], name) in known_revisions:
+        namespace = meta.get_namespace(stateful_set)
+        if self._revisions.get(namespace, name) is not None:
             return
+        template = stateful_set["spec"]["template"]
         body = {
-            "apiVersion": "apps/v1",
-            "kind": "ControllerRevision",
             "metadata": {
                 "name": name,
-                "namespace": meta.get_namespace(stateful_set),
-                "labels": {
-                    **(stateful_set["spec"]["template"]["metadata"].get("labels") or {}),
-                    _REVISION_LABEL: name,
-                },
+                "namespace": namespace,
+                "labels": {**selectors.get_labels(template), _REVISION_LABEL: name},
                 "ownerReferences": [build_owner_reference(stateful_set)],
             },
-            "revision": len(known_revisions) + 1,
-            "data": {"spec": {"template": {**stateful_set["spec"]["template"], "$patch": "replace"}}},
+            "revision": sum(is_owned_by(revision, stateful_set) for revision in self._revisions.values()) + 1,
+            "data": {"spec": {"template": {**template, "$patch": "replace"}}},
         }
-        try:
-            await self.client.create(REVISIONS, body)
-        except KubeError as error:
-            if error.code != 409:
-                raise
-        known_revisions.add((stateful_set["metadata"]["uid"], name))
+        with ignore_status(409):
+            await self._revisions.create(body)
 
     async def _delete_finished_pods(self, stateful_set: Object) -> None:
-        for pod in list(self._pods.items.values()):
-            if (
-                is_owned_by(pod, stateful_set)
-                and meta.is_finished(pod)
-                and not pod["metadata"].get("deletionTimestamp")
-            ):
-                await self.run_or_requeue([self._delete_pod(stateful_set, pod)])
+        for pod in self._pods.values():
+            if is_owned_by(pod, stateful_set) and meta.is_finished(pod) and not meta.is_terminating(pod):
+                await self.run_or_requeue(self._delete_pod(stateful_set, pod))
 
     async def _scale(
         self,
@@ -133,11 +103,11 @@ class StatefulSetController(Controller):
                 )
                 pods[pod_ordinal] = await self._create_pod(stateful_set, pod_ordinal, revision)
                 pod = pods[pod_ordinal]
-            if not parallel and (pod["metadata"].get("deletionTimestamp") or not meta.is_ready(pod)):
+            if not parallel and (meta.is_terminating(pod) or not meta.is_ready(pod)):
                 return False
         surplus_ordinals = sorted((n for n in pods if n not in desired_ordinals), reverse=True)
         for pod_ordinal in surplus_ordinals:
-            if not pods[pod_ordinal]["metadata"].get("deletionTimestamp"):
+            if not meta.is_terminating(pods[pod_ordinal]):
                 await self._delete_pod(stateful_set, pods[pod_ordinal])
             if not parallel:
                 return False
@@ -152,9 +122,9 @@ class StatefulSetController(Controller):
         partition = (strategy.get("rollingUpdate") or {}).get("partition", 0)
         for pod_ordinal in reversed(desired_ordinals):
             pod = pods.get(pod_ordinal)
-            if pod is None or pod["metadata"].get("deletionTimestamp"):
+            if pod is None or meta.is_terminating(pod):
                 return
-            outdated = (pod["metadata"].get("labels") or {}).get(_REVISION_LABEL) != update_revision
+            outdated = selectors.get_labels(pod).get(_REVISION_LABEL) != update_revision
             if outdated and pod_ordinal >= partition:
                 await self._delete_pod(stateful_set, pod)
                 return
@@ -162,7 +132,7 @@ class StatefulSetController(Controller):
                 return
 
     async def _delete_pod(self, stateful_set: Object, pod: Object) -> None:
-        await self.client.delete(PODS, meta.get_namespace(pod), meta.get_name(pod))
+        await self._pods.delete(pod)
         message = f"delete Pod {meta.get_name(pod)} in StatefulSet {meta.get_name(stateful_set)} successful"
         await self._recorder.record(stateful_set, "Normal", "SuccessfulDelete", message)
 
@@ -170,7 +140,7 @@ class StatefulSetController(Controller):
         name = f"{meta.get_name(stateful_set)}-{pod_ordinal}"
         await self._create_claims(stateful_set, pod_ordinal)
         try:
-            pod = await self.client.create(PODS, self._build_pod(stateful_set, name, pod_ordinal, revision))
+            pod = await self._pods.create(self._build_pod(stateful_set, name, pod_ordinal, revision))
         except KubeError as error:
             if error.code == 409:
                 raise
@@ -179,7 +149,6 @@ class StatefulSetController(Controller):
                 self._last_create_errors[stateful_set["metadata"]["uid"]] = message
                 await self._recorder.record(stateful_set, "Warning", "FailedCreate", message)
             raise
-        self._pods.put(pod)
         message = f"create Pod {name} in StatefulSet {meta.get_name(stateful_set)} successful"
         await self._recorder.record(stateful_set, "Normal", "SuccessfulCreate", message)
         return pod
@@ -198,39 +167,22 @@ class StatefulSetController(Controller):
                 **(template["metadata"].get("labels") or {}),
             }
             metadata = {**template["metadata"], "name": name, "namespace": namespace, "labels": labels}
-            claim = {
-                "apiVersion": "v1",
-                "kind": "PersistentVolumeClaim",
-                "metadata": metadata,
-                "spec": template["spec"],
-            }
-            try:
-                self._claims.put(await self.client.create(CLAIMS, claim))
-            except KubeError as error:
-                if error.code != 409:
-                    raise
-                continue
             message = (
                 f"create Claim {name} Pod {meta.get_name(stateful_set)}-{pod_ordinal} "
                 f"in StatefulSet {meta.get_name(stateful_set)} success"
             )
-            await self._recorder.record(stateful_set, "Normal", "SuccessfulCreate", message)
+            with ignore_status(409):
+                await self._claims.create({"metadata": metadata, "spec": template["spec"]})
+                await self._recorder.record(stateful_set, "Normal", "SuccessfulCreate", message)
 
     def _build_pod(self, stateful_set: Object, name: str, pod_ordinal: int, revision: str) -> Object:
-        template = copy.deepcopy(stateful_set["spec"]["template"])
-        metadata = template.setdefault("metadata", {})
-        metadata |= {
-            "name": name,
-            "namespace": meta.get_namespace(stateful_set),
-            "ownerReferences": [build_owner_reference(stateful_set)],
-        }
-        metadata["labels"] = {
-            **(metadata.get("labels") or {}),
+        labels = {
             "apps.kubernetes.io/pod-index": str(pod_ordinal),
             _REVISION_LABEL: revision,
             "statefulset.kubernetes.io/pod-name": name,
         }
-        spec = template["spec"]
+        pod = build_pod(stateful_set, labels, name=name)
+        spec = pod["spec"]
         spec["hostname"] = name
         spec["subdomain"] = stateful_set["spec"].get("serviceName", "")
         claims = {
@@ -249,22 +201,16 @@ class StatefulSetController(Controller):
         ]
         if volumes:
             spec["volumes"] = volumes
-        return {"apiVersion": "v1", "kind": "Pod", **template}
+        return pod
 
     async def _update_status(
         self, stateful_set: Object, update_revision: str, current_revision: str, desired_ordinals: range
     ) -> None:
-        pods = [
-            pod
-            for pod in self._pods.items.values()
-            if is_owned_by(pod, stateful_set) and not meta.is_finished(pod)
-        ]
-        active_pods = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
+        pods = self.list_pods(stateful_set)
+        active_pods = [pod for pod in pods if not meta.is_terminating(pod)]
 
         def count_at_revision(revision: str) -> int:
-            return sum(
-                (pod["metadata"].get("labels") or {}).get(_REVISION_LABEL) == revision for pod in active_pods
-            )
+            return sum(selectors.get_labels(pod).get(_REVISION_LABEL) == revision for pod in active_pods)
 
         ready_count = sum(meta.is_ready(pod) for pod in pods)
         is_rolled_out = count_at_revision(update_revision) == len(desired_ordinals) == len(
@@ -286,7 +232,4 @@ class StatefulSetController(Controller):
         status = {
             k: v for k, v in status.items() if v or k in ("replicas", "availableReplicas", "collisionCount")
         }
-        if stateful_set.get("status") == status:
-            return
-        updated_set = await self.client.update(STATEFUL_SETS, {**stateful_set, "status": status}, "status")
-        self._sets.put(updated_set)
+        await self._workloads.set_status(stateful_set, status)

@@ -3,18 +3,17 @@ releases both when they are unused.
 """
 
 from meshlab.emulate.kubernetes.client.informer import InformerFactory
-from meshlab.emulate.kubernetes.controllers.base import Controller, KubeEventRecorder
+from meshlab.emulate.kubernetes.controllers.base import Controller
 from meshlab.emulate.kubernetes.controllers.scheduler_filters import (
+    build_claim_ref,
+    is_claimed_by,
     list_claim_keys,
     volume_fits,
     waits_for_consumer,
 )
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
-VOLUMES = RESOURCES_BY_PATH[("", "v1", "persistentvolumes")]
-CLAIMS = RESOURCES_BY_PATH[("", "v1", "persistentvolumeclaims")]
 _CLAIM_PROTECTION = "kubernetes.io/pvc-protection"
 _VOLUME_PROTECTION = "kubernetes.io/pv-protection"
 
@@ -22,7 +21,7 @@ _VOLUME_PROTECTION = "kubernetes.io/pv-protection"
 class VolumeBinder(Controller):
     """The PersistentVolume controller for static volumes, plus the PV and PVC protection controllers."""
 
-    name = "persistentvolume-binder"
+    name = "persistentvolume-controller"
     resync_s = 15.0
 
     def __init__(self, informers: InformerFactory) -> None:
@@ -31,15 +30,14 @@ class VolumeBinder(Controller):
         self._claims = self.watch_resource("persistentvolumeclaims")
         self._classes = self.watch_resource("storageclasses", "storage.k8s.io")
         self._pods = self.watch_resource("pods")
-        self._recorder = KubeEventRecorder(self.client, "persistentvolume-controller")
         self._reported_claims: set[str] = set()
         """Keys of unbound claims for which an event was already recorded."""
 
     async def sync(self) -> None:
-        for volume in list(self._volumes.items.values()):
-            await self.run_or_requeue([self._sync_volume(volume)])
-        for claim in list(self._claims.items.values()):
-            await self.run_or_requeue([self._sync_claim(claim)])
+        for volume in self._volumes.values():
+            await self.run_or_requeue(self._sync_volume(volume))
+        for claim in self._claims.values():
+            await self.run_or_requeue(self._sync_claim(claim))
 
     def _find_claim(self, volume: Object) -> Object | None:
         reference = volume["spec"].get("claimRef")
@@ -65,8 +63,8 @@ class VolumeBinder(Controller):
             desired_phase = "Available"
         if metadata.get("deletionTimestamp"):
             is_bound = claim is not None and claim["spec"].get("volumeName") == meta.get_name(volume)
-            if not is_bound and _VOLUME_PROTECTION in (metadata.get("finalizers") or ()):
-                await self._remove_finalizer(VOLUMES, volume, _VOLUME_PROTECTION)
+            if not is_bound:
+                await self._volumes.remove_finalizers(volume, _VOLUME_PROTECTION)
             return
         # A static volume has no provisioner that could delete it.
         if desired_phase == "Released" and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
@@ -77,36 +75,30 @@ class VolumeBinder(Controller):
                 "phase": desired_phase,
                 "lastPhaseTransitionTime": meta.now(),
             }
-            self._volumes.put(await self.client.update(VOLUMES, {**volume, "status": status}, "status"))
-
-    async def _remove_finalizer(self, resource: object, item: Object, finalizer: str) -> None:
-        metadata = item["metadata"]
-        finalizers = [name for name in metadata["finalizers"] if name != finalizer]
-        body = {**item, "metadata": {**metadata, "finalizers": finalizers}}
-        await self.client.update(resource, body)  # type: ignore[arg-type]
+            await self._volumes.set_status(volume, status)
 
     async def _sync_claim(self, claim: Object) -> None:
         metadata = claim["metadata"]
         key = meta.get_key(claim)
         if metadata.get("deletionTimestamp"):
             is_in_use = any(
-                key in list_claim_keys(pod) and not meta.is_finished(pod) for pod in self._pods.items.values()
+                key in list_claim_keys(pod) and not meta.is_finished(pod) for pod in self._pods.values()
             )
-            if not is_in_use and _CLAIM_PROTECTION in (metadata.get("finalizers") or ()):
-                await self._remove_finalizer(CLAIMS, claim, _CLAIM_PROTECTION)
+            if not is_in_use:
+                await self._claims.remove_finalizers(claim, _CLAIM_PROTECTION)
             return
         name = claim["spec"].get("volumeName")
         if name:
             await self._sync_bound_claim(claim, name)
             return
         selected_volume = next(
-            (volume for volume in self._volumes.items.values() if self._is_reserved_for(volume, claim)),
+            (volume for volume in self._volumes.values() if self._is_reserved_for(volume, claim)),
             None,
         )
         if selected_volume is None and not waits_for_consumer(claim, self._classes.items):
             available_volumes = [
                 volume
-                for volume in self._volumes.items.values()
+                for volume in self._volumes.values()
                 if volume_fits(volume, claim) and not volume["spec"].get("claimRef")
             ]
             if available_volumes:
@@ -133,30 +125,17 @@ class VolumeBinder(Controller):
         return same_name and reference.get("uid", claim["metadata"]["uid"]) == claim["metadata"]["uid"]
 
     async def _bind(self, claim: Object, volume: Object) -> None:
-        reference = {
-            "kind": "PersistentVolumeClaim",
-            "apiVersion": "v1",
-            "namespace": meta.get_namespace(claim),
-            "name": meta.get_name(claim),
-            "uid": claim["metadata"]["uid"],
-            "resourceVersion": claim["metadata"]["resourceVersion"],
-        }
-        if (volume["spec"].get("claimRef") or {}).get("uid") != reference["uid"]:
-            body = {**volume, "spec": {**volume["spec"], "claimRef": reference}}
-            volume = await self.client.update(VOLUMES, body)
-            self._volumes.put(volume)
+        if not is_claimed_by(volume, claim):
+            spec = volume["spec"] | {"claimRef": build_claim_ref(claim)}
+            volume = await self._volumes.update(volume, spec=spec)
         annotations = {
             **(claim["metadata"].get("annotations") or {}),
             "pv.kubernetes.io/bind-completed": "yes",
             "pv.kubernetes.io/bound-by-controller": "yes",
         }
-        body = {
-            **claim,
-            "metadata": {**claim["metadata"], "annotations": annotations},
-            "spec": {**claim["spec"], "volumeName": meta.get_name(volume)},
-        }
-        claim = await self.client.update(CLAIMS, body)
-        self._claims.put(claim)
+        metadata = claim["metadata"] | {"annotations": annotations}
+        spec = claim["spec"] | {"volumeName": meta.get_name(volume)}
+        claim = await self._claims.update(claim, metadata=metadata, spec=spec)
         await self._sync_bound_claim(claim, meta.get_name(volume))
 
     async def _sync_bound_claim(self, claim: Object, name: str) -> None:
@@ -164,11 +143,11 @@ class VolumeBinder(Controller):
         status = claim.get("status", {})
         if volume is None:
             if status.get("phase") != "Lost":
-                await self._update_claim_status(claim, {"phase": "Lost"})
+                await self._claims.set_status(claim, status | {"phase": "Lost"})
                 message = "Bound claim has lost its PersistentVolume. Data on the volume is lost!"
                 await self._recorder.record(claim, "Warning", "ClaimLost", message)
             return
-        if not self._is_reserved_for(volume, claim) and not volume["spec"].get("claimRef"):
+        if not volume["spec"].get("claimRef"):
             await self._bind(claim, volume)
             return
         desired_status = {
@@ -176,12 +155,7 @@ class VolumeBinder(Controller):
             "accessModes": volume["spec"]["accessModes"],
             "capacity": {"storage": volume["spec"]["capacity"]["storage"]},
         }
-        if any(status.get(k) != v for k, v in desired_status.items()):
-            await self._update_claim_status(claim, desired_status)
-
-    async def _update_claim_status(self, claim: Object, status: Object) -> None:
-        body = {**claim, "status": {**claim.get("status", {}), **status}}
-        self._claims.put(await self.client.update(CLAIMS, body, "status"))
+        await self._claims.set_status(claim, status | desired_status)
 
     async def _report_unbound_claim(self, claim: Object, key: str) -> None:
         self._reported_claims.add(key)

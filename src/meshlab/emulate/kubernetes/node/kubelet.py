@@ -16,17 +16,19 @@ from meshlab.emulate.kubernetes.controllers.base import KubeEventRecorder
 from meshlab.emulate.kubernetes.node import mirror
 from meshlab.emulate.kubernetes.node.kubelet_server import KubeletServer, KubeletTls
 from meshlab.emulate.kubernetes.node.mounts import MountResolver, PodMountError
+from meshlab.emulate.kubernetes.node.pod_network import PodNetwork
 from meshlab.emulate.kubernetes.node.podstatus import build_pod_status
-from meshlab.emulate.kubernetes.node.runtime import PodNetworkStatus, PodRuntime, PodRuntimeState
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 from meshlab.emulate.network.api_faults import ApiFaultInjector
+from meshlab.emulate.pods.pods import LocalPodRuntime, PodState
 
 log = logging.getLogger(__name__)
 
 NODES = RESOURCES_BY_PATH[("", "v1", "nodes")]
 PODS = RESOURCES_BY_PATH[("", "v1", "pods")]
+KUBELET_PORT = 10250
 _LEASE_NAMESPACE = "kube-node-lease"
 _NETWORK_NOT_READY_MESSAGE = (
     "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady"
@@ -90,10 +92,6 @@ class Kubelet:
         :meth:`stop` closes it.
     resolve_path
         Maps a path on the emulated machine to a directory on the host.
-    port
-        The HTTPS port on 127.0.0.1, which the emulated network exposes as 10250. 0 selects a free port.
-    published_port
-        The port reported in the node status. 0 reports the actual port.
     get_static_pods
         Returns the machine's current static pods.
     network
@@ -104,30 +102,28 @@ class Kubelet:
         self,
         facts: NodeFacts,
         client: KubeClient,
-        runtime: PodRuntime,
+        runtime: LocalPodRuntime,
         resolve_path: Callable[[str], Path],
         tls: KubeletTls,
         *,
-        port: int = 0,
-        published_port: int = 10250,
         times: KubeletTimes | None = None,
         fault_injector: ApiFaultInjector | None = None,
         get_static_pods: Callable[[], Sequence[Object]] = tuple,
-        network: PodNetworkStatus | None = None,
+        network: PodNetwork | None = None,
     ) -> None:
         self._network = network
         self._get_static_pods = get_static_pods
         self.facts = facts
-        self.port = port
+        self.port = 0
+        """The HTTPS port on 127.0.0.1, which the emulated network exposes as `KUBELET_PORT`."""
         self._client = client
         self._runtime = runtime
         self._server_name = facts.server or facts.name
-        self._published_port = published_port
         self._times = times or KubeletTimes()
         self._mounts = MountResolver(client, resolve_path)
         query = {"fieldSelector": f"spec.nodeName={facts.name}"}
         self._pods = Informer(client, PODS, query)
-        self._pods.add_listener(lambda kind, item: self._on_pod_change(item))
+        self._pods.add_listener(self._on_pod_change)
         self._recorder = KubeEventRecorder(client, "kubelet", facts.name)
         self._workers: dict[str, asyncio.Task[None]] = {}
         self._wake_events: dict[str, asyncio.Event] = {}
@@ -143,7 +139,7 @@ class Kubelet:
 
     async def start(self) -> None:
         """Start the server and all loops. The node registers as soon as an API server is reachable."""
-        self.port = await self._server.start(self.port)
+        self.port = await self._server.start()
         self._pods.start()
         self._tasks = [
             asyncio.create_task(self._run_node_status_loop(), name=f"kubelet {self.facts.name}"),
@@ -202,7 +198,6 @@ class Kubelet:
         return self._network is None or self._network.configured
 
     def _build_conditions(self, node: Object) -> list[Object]:
-        now = meta.now()
         desired_conditions = (
             (
                 "MemoryPressure",
@@ -216,27 +211,14 @@ class Kubelet:
             if self._ready
             else ("Ready", "False", "KubeletNotReady", _NETWORK_NOT_READY_MESSAGE),
         )
-        conditions = []
+        conditions = meta.copy_conditions(node)
         for condition_type, value, reason, message in desired_conditions:
-            old_condition = meta.find_condition(node, condition_type)
-            unchanged = old_condition is not None and old_condition["status"] == value
-            conditions.append(
-                {
-                    "type": condition_type,
-                    "status": value,
-                    "reason": reason,
-                    "message": message,
-                    "lastHeartbeatTime": now,
-                    "lastTransitionTime": old_condition["lastTransitionTime"]
-                    if unchanged and old_condition
-                    else now,
-                }
-            )
+            condition = {"type": condition_type, "status": value, "reason": reason, "message": message}
+            meta.set_condition(conditions, condition | {"lastHeartbeatTime": meta.now()})
         return conditions
 
     def _build_node_status(self, node: Object) -> Object:
         facts = self.facts
-        port = self._published_port or self.port
         return {
             "addresses": [
                 {"type": "InternalIP", "address": facts.address},
@@ -245,7 +227,7 @@ class Kubelet:
             "capacity": dict(facts.capacity),
             "allocatable": facts.capacity | facts.allocatable,
             "conditions": self._build_conditions(node),
-            "daemonEndpoints": {"kubeletEndpoint": {"Port": port}},
+            "daemonEndpoints": {"kubeletEndpoint": {"Port": KUBELET_PORT}},
             "nodeInfo": {
                 "machineID": meta.get_name(node),
                 "systemUUID": facts.boot_id,
@@ -346,7 +328,7 @@ class Kubelet:
             if error.code != 404:
                 raise
             metadata: Object = {"name": name, "namespace": _LEASE_NAMESPACE}
-            body = {"apiVersion": LEASES.api_version, "kind": "Lease", "metadata": metadata, "spec": spec}
+            body = {"metadata": metadata, "spec": spec}
             self._lease = await self._client.create(LEASES, body, timeout_s=10.0)
 
     # --- pods --------------------------------------------------------------------------------------------------
@@ -394,14 +376,11 @@ class Kubelet:
         last_refresh = (pod["metadata"].get("annotations"), time.monotonic())
         while True:
             current_pod = self._pods.items.get(key)
-            deleted = current_pod is None or current_pod["metadata"]["uid"] != uid
             try:
-                if deleted or (current_pod is not None and current_pod["metadata"].get("deletionTimestamp")):
-                    await self._terminate_pod(
-                        key, pod if deleted or current_pod is None else current_pod, running, deleted
-                    )
-                    return
-                assert current_pod is not None
+                if current_pod is None or current_pod["metadata"]["uid"] != uid:
+                    return await self._terminate_pod(key, pod, running, deleted=True)
+                if meta.is_terminating(current_pod):
+                    return await self._terminate_pod(key, current_pod, running, deleted=False)
                 if not running and not meta.is_finished(current_pod):
                     running, waiting_message = await self._start_pod(key, current_pod, waiting_message)
                 elif running:
@@ -470,7 +449,7 @@ class Kubelet:
     ) -> None:
         if running and not self._is_in_runtime(key):
             return  # The machine just lost power.
-        state: PodRuntimeState | None = self._runtime.state(key) if running else None
+        state: PodState | None = self._runtime.state(key) if running else None
         address = self._runtime.address(key) if running else ""
         new_status = build_pod_status(
             pod,
@@ -516,10 +495,9 @@ class Kubelet:
             await self._runtime.stop(self._server_name, key, float(30 if grace_s is None else grace_s))
         if deleted:
             return
-        options = {"gracePeriodSeconds": 0, "preconditions": {"uid": metadata["uid"]}}
         while True:
             try:
-                await self._client.delete(PODS, metadata["namespace"], metadata["name"], options)
+                await self._pods.delete(pod, gracePeriodSeconds=0)
             except KubeError as error:
                 if error.code not in (404, 409):
                     await asyncio.sleep(1.0)

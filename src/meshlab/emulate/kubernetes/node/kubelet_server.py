@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-import ssl
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from meshlab.emulate.kubernetes.node import spdy
-from meshlab.emulate.kubernetes.node.runtime import PodRuntime
 from meshlab.emulate.kubernetes.node.streaming import forward_ports, stream_exec_result
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.api_faults import ApiFaultInjector
-from meshlab.emulate.network.https import HttpsServer
+from meshlab.emulate.network.https import HttpsServer, create_server_context
 from meshlab.emulate.network.sockets import connect_from, create_listening_socket
+from meshlab.emulate.pods.pods import LocalPodRuntime
 from meshlab.emulate.pods.vault import API_PORT
 from meshlab.emulate.processes.output import ContainerLogOptions
-from meshlab.live.key_pair import load_key_pair
 
 if TYPE_CHECKING:
     from aiohttp import web
@@ -33,14 +31,6 @@ class KubeletTls:
     key: bytes = field(repr=False)
     client_ca: bytes
 
-    def create_context(self) -> ssl.SSLContext:
-        """Create a server TLS context that requires a client certificate."""
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        load_key_pair(context, self.certificate, self.key)
-        context.load_verify_locations(cadata=self.client_ca.decode())
-        context.verify_mode = ssl.CERT_REQUIRED
-        return context
-
 
 class KubeletServer:
     """The kubelet API of the machine at ``address``. ``has_pod`` checks whether a ``namespace/name`` is bound to it."""
@@ -48,7 +38,7 @@ class KubeletServer:
     def __init__(
         self,
         address: str,
-        runtime: PodRuntime,
+        runtime: LocalPodRuntime,
         tls: KubeletTls,
         has_pod: Callable[[str], bool],
         fault_injector: ApiFaultInjector,
@@ -60,8 +50,8 @@ class KubeletServer:
         self._fault_injector = fault_injector
         self._server: HttpsServer | None = None
 
-    async def start(self, port: int) -> int:
-        """Listen on 127.0.0.1 and return the port. Port 0 selects a free port."""
+    async def start(self) -> int:
+        """Listen on a free port of 127.0.0.1, and return it."""
         from aiohttp import web
 
         application = web.Application()
@@ -69,8 +59,8 @@ class KubeletServer:
         application.router.add_get("/containerLogs/{namespace}/{pod}/{container}", self._handle_logs)
         application.router.add_get("/exec/{namespace}/{pod}/{container}", self._handle_exec)
         application.router.add_get("/portForward/{namespace}/{pod}", self._handle_port_forward)
-        tls = self._tls.create_context()
-        self._server = await HttpsServer.start(application, create_listening_socket("127.0.0.1", port), tls)
+        tls = create_server_context(self._tls.certificate, self._tls.key, self._tls.client_ca)
+        self._server = await HttpsServer.start(application, create_listening_socket("127.0.0.1", 0), tls)
         return self._server.port
 
     async def stop(self) -> None:

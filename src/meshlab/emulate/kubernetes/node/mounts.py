@@ -18,6 +18,13 @@ SECRETS = RESOURCES_BY_PATH[("", "v1", "secrets")]
 CLAIMS = RESOURCES_BY_PATH[("", "v1", "persistentvolumeclaims")]
 VOLUMES = RESOURCES_BY_PATH[("", "v1", "persistentvolumes")]
 
+_ENV_SOURCE_KINDS = {
+    "configMapRef": "ConfigMap",
+    "secretRef": "Secret",
+    "configMapKeyRef": "ConfigMap",
+    "secretKeyRef": "Secret",
+}
+
 
 class PodMountError(Exception):
     """A volume or environment source is not available yet. The message is used for the kubelet's event."""
@@ -98,18 +105,8 @@ class MountResolver:
             )
         elif "hostPath" in volume:
             mounts.volumes[name] = self._resolve_host_path(name, volume["hostPath"]["path"])
-        elif "configMap" in volume:
-            source = volume["configMap"]
-            files = await self._fetch_object_files(
-                name, namespace, "ConfigMap", source["name"], bool(source.get("optional"))
-            )
-            mounts.config[name] = _select_items(files, source.get("items"))
-        elif "secret" in volume:
-            source = volume["secret"]
-            files = await self._fetch_object_files(
-                name, namespace, "Secret", source["secretName"], bool(source.get("optional"))
-            )
-            mounts.config[name] = _select_items(files, source.get("items"))
+        elif "configMap" in volume or "secret" in volume:
+            mounts.config[name] = await self._fetch_source_files(name, namespace, volume)
         elif "projected" in volume:
             mounts.config[name] = await self._fetch_projected_files(
                 pod, name, volume["projected"].get("sources") or []
@@ -121,13 +118,7 @@ class MountResolver:
         namespace = meta.get_namespace(pod)
         files = dict[str, bytes]()
         for source in sources:
-            for kind, field_name in (("ConfigMap", "configMap"), ("Secret", "secret")):
-                if field_name in source:
-                    selector = source[field_name]
-                    all_files = await self._fetch_object_files(
-                        volume, namespace, kind, selector["name"], bool(selector.get("optional"))
-                    )
-                    files |= _select_items(all_files, selector.get("items"))
+            files |= await self._fetch_source_files(volume, namespace, source)
             if "serviceAccountToken" in source:
                 token_source = source["serviceAccountToken"]
                 account = pod["spec"].get("serviceAccountName", "default")
@@ -151,6 +142,17 @@ class MountResolver:
                 values = {"metadata.namespace": namespace, "metadata.name": meta.get_name(pod)}
                 files[item["path"]] = values.get(reference, "").encode()
         return files
+
+    async def _fetch_source_files(self, volume: str, namespace: str, source: Object) -> dict[str, bytes]:
+        """Fetch the files that the ``configMap`` or ``secret`` of a volume or a projection selects."""
+        for kind, field_name in (("ConfigMap", "configMap"), ("Secret", "secret")):
+            if selector := source.get(field_name):
+                name = selector.get("secretName") or selector["name"]
+                files = await self._fetch_object_files(
+                    volume, namespace, kind, name, bool(selector.get("optional"))
+                )
+                return _select_items(files, selector.get("items"))
+        return {}
 
     async def _fetch_object_files(
         self, volume: str, namespace: str, kind: str, name: str, optional: bool
@@ -194,23 +196,15 @@ class MountResolver:
         return folder
 
     async def _add_env_sources(self, pod: Object, container: Object, mounts: PodMounts) -> None:
-        references: list[tuple[str, str, bool]] = []
-        for source in container.get("envFrom") or ():
-            for kind, field_name in (("ConfigMap", "configMapRef"), ("Secret", "secretRef")):
-                if field_name in source:
-                    selector = source[field_name]
-                    references.append((kind, selector["name"], bool(selector.get("optional"))))
-        for variable in container.get("env") or ():
-            source = variable.get("valueFrom") or {}
-            for kind, field_name in (("ConfigMap", "configMapKeyRef"), ("Secret", "secretKeyRef")):
-                if field_name in source:
-                    selector = source[field_name]
-                    references.append((kind, selector["name"], bool(selector.get("optional"))))
-        for kind, name, optional in references:
-            if name not in mounts.config:
+        value_sources = [variable.get("valueFrom") or {} for variable in container.get("env") or ()]
+        for source in (*(container.get("envFrom") or ()), *value_sources):
+            for field_name, kind in _ENV_SOURCE_KINDS.items():
+                selector = source.get(field_name)
+                if selector is None or (name := selector["name"]) in mounts.config:
+                    continue
                 try:
                     mounts.config[name] = await self._fetch_object_files(
-                        name, meta.get_namespace(pod), kind, name, optional
+                        name, meta.get_namespace(pod), kind, name, bool(selector.get("optional"))
                     )
                 except PodMountError:
                     raise PodMountError(f'Error: {kind.lower()} "{name}" not found') from None

@@ -1,16 +1,10 @@
 """Build the pod status that a kubelet reports from the runtime's state."""
 
-import datetime
 import hashlib
 
-from meshlab.emulate.kubernetes.node.runtime import PodRuntimeState
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.status import Object
-
-
-def format_timestamp(seconds: float) -> str:
-    """Format Unix seconds as a Kubernetes timestamp."""
-    return datetime.datetime.fromtimestamp(seconds, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+from meshlab.emulate.pods.pods import PodState
 
 
 def _build_condition(pod: Object, condition_type: str, is_true: bool, reason: str, message: str) -> Object:
@@ -36,7 +30,7 @@ def _parse_waiting_reason(message: str) -> str:
 
 
 def _build_container_statuses(
-    pod: Object, state: PodRuntimeState | None, waiting_message: str, prior_restarts: int
+    pod: Object, state: PodState | None, waiting_message: str, prior_restarts: int
 ) -> list[Object]:
     statuses = []
     for container in pod["spec"]["containers"]:
@@ -60,7 +54,7 @@ def _build_container_statuses(
             "started": bool(container_state is not None and container_state.started),
         }
         if running and state is not None and state.started_at is not None:
-            entry["state"] = {"running": {"startedAt": format_timestamp(state.started_at)}}
+            entry["state"] = {"running": {"startedAt": meta.format_timestamp(state.started_at)}}
             entry["containerID"] = f"containerd://{digest}"
             entry["imageID"] = (
                 f"{container['image']}@sha256:{hashlib.sha256(container['image'].encode()).hexdigest()}"
@@ -104,7 +98,7 @@ def _build_completed_status(container: Object) -> Object:
 
 def build_pod_status(
     pod: Object,
-    state: PodRuntimeState | None,
+    state: PodState | None,
     *,
     host: str,
     address: str,

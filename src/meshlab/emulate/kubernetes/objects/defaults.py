@@ -1,5 +1,6 @@
 """The defaults that kube-apiserver applies in addition to those in its OpenAPI schemas."""
 
+import base64
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -222,8 +223,6 @@ def _set_storage_class_defaults(item: Object) -> None:
 
 
 def _set_secret_defaults(item: Object) -> None:
-    import base64
-
     string_data = item.pop("stringData", None)
     if string_data:
         data = item.setdefault("data", {})

@@ -2,6 +2,7 @@
 
 import datetime
 import secrets
+import time
 import uuid
 from typing import Any
 
@@ -11,9 +12,13 @@ from meshlab.emulate.kubernetes.objects.status import Object
 _NAME_SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
+def format_timestamp(seconds: float) -> str:
+    """Format Unix seconds as a Kubernetes Time (UTC, whole seconds)."""
+    return datetime.datetime.fromtimestamp(seconds, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
 def now() -> str:
-    """Return the current time as a Kubernetes Time (UTC, whole seconds)."""
-    return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    return format_timestamp(time.time())
 
 
 def now_micro() -> str:
@@ -21,15 +26,9 @@ def now_micro() -> str:
     return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
-def format_time_after(seconds: float) -> str:
-    """Return the Kubernetes Time ``seconds`` from now."""
-    moment = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=seconds)
-    return moment.strftime("%Y-%m-%dT%H:%M:%SZ")
-
-
 def parse_time(text: str) -> float:
     """Convert a Time or MicroTime to Unix seconds."""
-    return datetime.datetime.fromisoformat(text.replace("Z", "+00:00")).timestamp()
+    return datetime.datetime.fromisoformat(text).timestamp()
 
 
 def new_uid() -> str:
@@ -79,10 +78,30 @@ def find_condition(item: Object, kind: str) -> Object | None:
     return None
 
 
-def is_ready(pod: Object) -> bool:
-    """Return whether a pod's Ready condition is True."""
-    ready = find_condition(pod, "Ready")
+def is_ready(item: Object) -> bool:
+    """Return whether the Ready condition of a pod or node is True."""
+    ready = find_condition(item, "Ready")
     return ready is not None and ready["status"] == "True"
+
+
+def is_terminating(item: Object) -> bool:
+    return bool(item["metadata"].get("deletionTimestamp"))
+
+
+def set_condition(conditions: list[Object], new: Object) -> None:
+    """Add or replace a condition in place. Its transition time changes only with its status."""
+    new = {**new, "lastTransitionTime": now()}
+    for position, old in enumerate(conditions):
+        if old["type"] == new["type"]:
+            if old["status"] == new["status"] and old.get("lastTransitionTime"):
+                new["lastTransitionTime"] = old["lastTransitionTime"]
+            conditions[position] = new
+            return
+    conditions.append(new)
+
+
+def copy_conditions(item: Object) -> list[Object]:
+    return list(item.get("status", {}).get("conditions") or ())
 
 
 def is_finished(pod: Object) -> bool:

@@ -3,13 +3,16 @@
 import copy
 import gzip
 import json
-from functools import cache, lru_cache
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 from meshlab.emulate.kubernetes.objects.status import Object
 
 _REF_PREFIX = "#/components/schemas/"
+
+_resolved_schemas: dict[int, Object] = {}
+"""By the identity of a reference. All references are parts of the loaded document, which is never freed."""
 
 
 @cache
@@ -52,29 +55,11 @@ def resolve(schema: Object) -> Object:
         reference = schema["allOf"][0].get("$ref")
     if reference is None:
         return schema
-    return _merge_reference(reference, id(schema), _SchemaCacheKey(schema))
-
-
-class _SchemaCacheKey:
-    """A cache key that hashes a schema by identity and keeps it alive."""
-
-    def __init__(self, schema: Object) -> None:
-        self.schema = schema
-
-    def __hash__(self) -> int:
-        return id(self.schema)
-
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, _SchemaCacheKey) and other.schema is self.schema
-
-
-@lru_cache(maxsize=8192)
-def _merge_reference(reference: str, _identity: int, cache_key: _SchemaCacheKey) -> Object:
-    target = get_definition(reference.removeprefix(_REF_PREFIX))
-    siblings = {
-        k: v for k, v in cache_key.schema.items() if k not in ("$ref", "allOf", "description", "default")
-    }
-    return {**target, **siblings} if siblings else target
+    if id(schema) not in _resolved_schemas:
+        target = get_definition(reference.removeprefix(_REF_PREFIX))
+        siblings = {k: v for k, v in schema.items() if k not in ("$ref", "allOf", "description", "default")}
+        _resolved_schemas[id(schema)] = target | siblings
+    return _resolved_schemas[id(schema)]
 
 
 def get_field_schema(schema: Object, name: str) -> Object | None:

@@ -102,6 +102,19 @@ def unauthorized() -> ApiError:
     return ApiError(401, "Unauthorized", "Unauthorized")
 
 
+def method_not_allowed() -> ApiError:
+    """405: the resource does not have this verb."""
+    return ApiError(
+        405, "MethodNotAllowed", "the server does not allow this method on the requested resource"
+    )
+
+
+def unsupported_media_type(accepted: Sequence[str]) -> ApiError:
+    """415: the body has none of the accepted content types."""
+    message = "the body of the request was in an unknown format - accepted media types include: "
+    return ApiError(415, "UnsupportedMediaType", message + ", ".join(accepted))
+
+
 def expired(message: str) -> ApiError:
     """410: the requested revision has been compacted."""
     return ApiError(410, "Expired", message)

@@ -37,25 +37,28 @@ _KINDS_WITH_ANY_NAME = {"ClusterRole", "Role", "RoleBinding", "ClusterRoleBindin
 _KINDS_WITH_DNS_LABEL_NAME = {"Namespace", "Service"}
 
 
-def required_error(field: str) -> StatusCause:
+def required_error(field: str, detail: str = "") -> StatusCause:
     """Build the error for a missing field."""
-    return (field, "FieldValueRequired", "Required value")
+    return (field, "FieldValueRequired", f"Required value: {detail}" if detail else "Required value")
+
+
+def forbidden_error(field: str, detail: str) -> StatusCause:
+    """Build the error for a field that may not be set or changed."""
+    return (field, "FieldValueForbidden", f"Forbidden: {detail}")
 
 
 def invalid_error(field: str, value: Any, detail: str) -> StatusCause:
     """Build the error for an invalid value."""
-    formatted = f'"{value}"' if isinstance(value, str) else str(value)
+    formatted = json.dumps(value, separators=(",", ":"), ensure_ascii=False)
     return (field, "FieldValueInvalid", f"Invalid value: {formatted}: {detail}")
 
 
-def unsupported_error(field: str, value: str, supported: list[str]) -> StatusCause:
-    """Build the error for a value outside an enumeration."""
-    supported_text = ", ".join(f'"{option}"' for option in supported)
-    return (
-        field,
-        "FieldValueNotSupported",
-        f'Unsupported value: "{value}": supported values: {supported_text}',
-    )
+def validate_choice(field: str, value: str, supported: list[str]) -> list[StatusCause]:
+    """Validate a value of an enumeration."""
+    if value in supported:
+        return []
+    choices = ", ".join(f'"{option}"' for option in supported)
+    return [(field, "FieldValueNotSupported", f'Unsupported value: "{value}": supported values: {choices}')]
 
 
 def validate_metadata(kind: str, item: Object) -> list[StatusCause]:
@@ -64,9 +67,7 @@ def validate_metadata(kind: str, item: Object) -> list[StatusCause]:
     meta = item["metadata"]
     name = meta.get("name", "")
     if not name:
-        causes.append(
-            ("metadata.name", "FieldValueRequired", "Required value: name or generateName is required")
-        )
+        causes.append(required_error("metadata.name", "name or generateName is required"))
     elif kind in _KINDS_WITH_DNS_LABEL_NAME:
         if not _DNS_LABEL_PATTERN.match(name) or len(name) > 63:
             causes.append(invalid_error("metadata.name", name, _DNS_LABEL_MESSAGE))
@@ -128,37 +129,19 @@ def validate_pod_spec(spec: Object, spec_path: str) -> list[StatusCause]:
     causes: list[StatusCause] = []
     if not spec.get("containers"):
         causes.append(required_error(f"{spec_path}.containers"))
-    if spec.get("restartPolicy", "Always") not in ("Always", "OnFailure", "Never"):
-        causes.append(
-            unsupported_error(
-                f"{spec_path}.restartPolicy", spec["restartPolicy"], ["Always", "Never", "OnFailure"]
-            )
-        )
+    policy = spec.get("restartPolicy", "Always")
+    causes += validate_choice(f"{spec_path}.restartPolicy", policy, ["Always", "Never", "OnFailure"])
     volumes: set[str] = set()
     for index, volume in enumerate(spec.get("volumes") or ()):
-        name = volume.get("name", "")
-        path = f"{spec_path}.volumes[{index}]"
-        if not name:
-            causes.append(required_error(f"{path}.name"))
-        elif not _DNS_LABEL_PATTERN.match(name):
-            causes.append(invalid_error(f"{path}.name", name, _DNS_LABEL_MESSAGE))
-        elif name in volumes:
-            causes.append((f"{path}.name", "FieldValueDuplicate", f'Duplicate value: "{name}"'))
-        volumes.add(name)
+        causes += _validate_unique_name(volume, f"{spec_path}.volumes[{index}]", volumes)
     names: set[str] = set()
     for field in ("initContainers", "containers"):
         for index, container in enumerate(spec.get(field) or ()):
             causes += _validate_container(container, f"{spec_path}.{field}[{index}]", volumes, names)
     for index, spread in enumerate(spec.get("topologySpreadConstraints") or ()):
         path = f"{spec_path}.topologySpreadConstraints[{index}]"
-        if spread.get("whenUnsatisfiable") not in ("DoNotSchedule", "ScheduleAnyway"):
-            causes.append(
-                unsupported_error(
-                    f"{path}.whenUnsatisfiable",
-                    spread.get("whenUnsatisfiable", ""),
-                    ["DoNotSchedule", "ScheduleAnyway"],
-                )
-            )
+        action = spread.get("whenUnsatisfiable", "")
+        causes += validate_choice(f"{path}.whenUnsatisfiable", action, ["DoNotSchedule", "ScheduleAnyway"])
         if spread.get("maxSkew", 0) <= 0:
             causes.append(
                 invalid_error(f"{path}.maxSkew", spread.get("maxSkew", 0), "must be greater than 0")
@@ -168,27 +151,30 @@ def validate_pod_spec(spec: Object, spec_path: str) -> list[StatusCause]:
     for index, term in enumerate(terms or ()):
         if not term.get("topologyKey"):
             causes.append(
-                (
+                required_error(
                     f"{spec_path}.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[{index}].topologyKey",
-                    "FieldValueRequired",
-                    "Required value: can not be empty",
+                    "can not be empty",
                 )
             )
     return causes
 
 
+def _validate_unique_name(entry: Object, path: str, names: set[str]) -> list[StatusCause]:
+    """Validate the name of a volume or container, and add it to the `names` seen so far."""
+    name = entry.get("name", "")
+    is_duplicate = name in names
+    names.add(name)
+    if not name:
+        return [required_error(f"{path}.name")]
+    if not _DNS_LABEL_PATTERN.match(name) or len(name) > 63:
+        return [invalid_error(f"{path}.name", name, _DNS_LABEL_MESSAGE)]
+    return [(f"{path}.name", "FieldValueDuplicate", f'Duplicate value: "{name}"')] if is_duplicate else []
+
+
 def _validate_container(
     container: Object, path: str, volumes: set[str], names: set[str]
 ) -> list[StatusCause]:
-    causes: list[StatusCause] = []
-    name = container.get("name", "")
-    if not name:
-        causes.append(required_error(f"{path}.name"))
-    elif not _DNS_LABEL_PATTERN.match(name) or len(name) > 63:
-        causes.append(invalid_error(f"{path}.name", name, _DNS_LABEL_MESSAGE))
-    elif name in names:
-        causes.append((f"{path}.name", "FieldValueDuplicate", f'Duplicate value: "{name}"'))
-    names.add(name)
+    causes = _validate_unique_name(container, path, names)
     if not container.get("image"):
         causes.append(required_error(f"{path}.image"))
     for index, port in enumerate(container.get("ports") or ()):
@@ -224,13 +210,14 @@ def _validate_container(
 def _validate_probe(probe: Object, path: str) -> list[StatusCause]:
     handlers = [name for name in ("exec", "httpGet", "tcpSocket", "grpc") if name in probe]
     if not handlers:
-        return [(path, "FieldValueRequired", "Required value: must specify a handler type")]
-    message = "Forbidden: may not specify more than 1 handler type"
-    return [(f"{path}.{name}", "FieldValueForbidden", message) for name in handlers[1:]]
+        return [required_error(path, "must specify a handler type")]
+    message = "may not specify more than 1 handler type"
+    return [forbidden_error(f"{path}.{name}", message) for name in handlers[1:]]
 
 
 def _validate_pod(item: Object, old: Object | None) -> list[StatusCause]:
-    return validate_pod_spec(item.get("spec") or {}, "spec")
+    causes = validate_pod_spec(item.get("spec") or {}, "spec")
+    return causes if old is None else causes + _validate_pod_update(item, old)
 
 
 def _validate_workload(item: Object, old: Object | None) -> list[StatusCause]:
@@ -240,23 +227,9 @@ def _validate_workload(item: Object, old: Object | None) -> list[StatusCause]:
     selector = spec.get("selector")
     if not selector:
         causes.append(required_error("spec.selector"))
-        causes.append(
-            invalid_error(
-                "spec.template.metadata.labels",
-                f"map{template_labels}",
-                "`selector` does not match template `labels`",
-            )
-        )
-    elif not selectors.matches(selector, template_labels):
-        causes.append(
-            (
-                "spec.template.metadata.labels",
-                "FieldValueInvalid",
-                "Invalid value: "
-                + json.dumps(template_labels, separators=(",", ":"))
-                + ": `selector` does not match template `labels`",
-            )
-        )
+    if not selectors.matches(selector or None, template_labels):
+        message = "`selector` does not match template `labels`"
+        causes.append(invalid_error("spec.template.metadata.labels", template_labels, message))
     claims = [claim.get("metadata", {}).get("name", "") for claim in spec.get("volumeClaimTemplates") or ()]
     template_spec = dict(spec.get("template", {}).get("spec") or {})
     template_spec["volumes"] = [
@@ -265,8 +238,8 @@ def _validate_workload(item: Object, old: Object | None) -> list[StatusCause]:
     ]
     causes += validate_pod_spec(template_spec, "spec.template.spec")
     if template_spec.get("restartPolicy") in ("Never", "OnFailure"):
-        causes.append(
-            unsupported_error("spec.template.spec.restartPolicy", template_spec["restartPolicy"], ["Always"])
+        causes += validate_choice(
+            "spec.template.spec.restartPolicy", template_spec["restartPolicy"], ["Always"]
         )
     if spec.get("replicas", 1) < 0:
         causes.append(invalid_error("spec.replicas", spec["replicas"], "must be greater than or equal to 0"))
@@ -292,10 +265,9 @@ def _validate_stateful_set(item: Object, old: Object | None) -> list[StatusCause
             k: v for k, v in old["spec"].items() if k not in _STATEFUL_SET_MUTABLE_FIELDS
         }:
             causes.append(
-                (
+                forbidden_error(
                     "spec",
-                    "FieldValueForbidden",
-                    "Forbidden: updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', "
+                    "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', "
                     "'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and "
                     "'minReadySeconds' are forbidden",
                 )
@@ -312,10 +284,8 @@ def _validate_stateless_workload(item: Object, old: Object | None) -> list[Statu
 
 def _validate_service(item: Object, old: Object | None) -> list[StatusCause]:
     spec = item.get("spec") or {}
-    causes: list[StatusCause] = []
     kinds = ["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"]
-    if spec.get("type") not in kinds:
-        causes.append(unsupported_error("spec.type", spec.get("type", ""), kinds))
+    causes = validate_choice("spec.type", spec.get("type", ""), kinds)
     ports = spec.get("ports") or []
     if not ports and spec.get("clusterIP") != "None" and spec.get("type") != "ExternalName":
         causes.append(required_error("spec.ports"))
@@ -330,11 +300,7 @@ def _validate_service(item: Object, old: Object | None) -> list[StatusCause]:
             )
     if old is not None and old["spec"].get("clusterIP") and spec.get("clusterIP") != old["spec"]["clusterIP"]:
         causes.append(
-            (
-                "spec.clusterIPs[0]",
-                "FieldValueInvalid",
-                f'Invalid value: ["{spec.get("clusterIP", "")}"]: may not change once set',
-            )
+            invalid_error("spec.clusterIPs[0]", [spec.get("clusterIP", "")], "may not change once set")
         )
     return causes
 
@@ -343,9 +309,7 @@ def _validate_claim(item: Object, old: Object | None) -> list[StatusCause]:
     spec = item.get("spec") or {}
     causes: list[StatusCause] = []
     if not spec.get("accessModes"):
-        causes.append(
-            ("spec.accessModes", "FieldValueRequired", "Required value: at least 1 access mode is required")
-        )
+        causes.append(required_error("spec.accessModes", "at least 1 access mode is required"))
     requests = (spec.get("resources") or {}).get("requests") or {}
     if "storage" not in requests:
         causes.append(required_error("spec.resources[storage]"))
@@ -357,10 +321,9 @@ def _validate_claim(item: Object, old: Object | None) -> list[StatusCause]:
         bound_volume = old["spec"].get("volumeName")
         if new_immutable != old_immutable or (bound_volume and spec.get("volumeName") != bound_volume):
             causes.append(
-                (
+                forbidden_error(
                     "spec",
-                    "FieldValueForbidden",
-                    "Forbidden: spec is immutable after creation except resources.requests and "
+                    "spec is immutable after creation except resources.requests and "
                     "volumeAttributesClassName for bound claims",
                 )
             )
@@ -379,24 +342,16 @@ def _validate_volume(item: Object, old: Object | None) -> list[StatusCause]:
         causes.append(required_error("spec.capacity"))
     causes += validate_quantities(spec.get("capacity"), "spec.capacity")
     if not _VOLUME_SOURCES & spec.keys():
-        causes.append(("spec", "FieldValueRequired", "Required value: must specify a volume type"))
+        causes.append(required_error("spec", "must specify a volume type"))
     if "local" in spec:
         if not spec["local"].get("path"):
             causes.append(required_error("spec.local.path"))
         if not (spec.get("nodeAffinity") or {}).get("required"):
-            causes.append(
-                (
-                    "spec.nodeAffinity",
-                    "FieldValueRequired",
-                    "Required value: Local volume requires node affinity",
-                )
-            )
+            causes.append(required_error("spec.nodeAffinity", "Local volume requires node affinity"))
     if old is not None and any(old["spec"].get(s) != spec.get(s) for s in _VOLUME_SOURCES):
         causes.append(
-            (
-                "spec.persistentvolumesource",
-                "FieldValueForbidden",
-                "Forbidden: spec.persistentvolumesource is immutable after creation",
+            forbidden_error(
+                "spec.persistentvolumesource", "spec.persistentvolumesource is immutable after creation"
             )
         )
     return causes
@@ -406,16 +361,12 @@ def _validate_storage_class(item: Object, old: Object | None) -> list[StatusCaus
     causes: list[StatusCause] = []
     if not item.get("provisioner"):
         causes.append(required_error("provisioner"))
-    if item.get("volumeBindingMode") not in ("Immediate", "WaitForFirstConsumer"):
-        causes.append(
-            unsupported_error(
-                "volumeBindingMode", item.get("volumeBindingMode", ""), ["Immediate", "WaitForFirstConsumer"]
-            )
-        )
+    modes = ["Immediate", "WaitForFirstConsumer"]
+    causes += validate_choice("volumeBindingMode", item.get("volumeBindingMode", ""), modes)
     if old is not None:
         for field in ("parameters", "provisioner", "reclaimPolicy", "volumeBindingMode"):
             if old.get(field) != item.get(field):
-                causes.append((field, "FieldValueForbidden", f"Forbidden: updates to {field} are forbidden."))
+                causes.append(forbidden_error(field, f"updates to {field} are forbidden."))
     return causes
 
 
@@ -435,9 +386,7 @@ def _validate_config_map(item: Object, old: Object | None) -> list[StatusCause]:
         and old.get("immutable")
         and (old.get("data"), old.get("binaryData")) != (item.get("data"), item.get("binaryData"))
     ):
-        causes.append(
-            ("data", "FieldValueForbidden", "Forbidden: field is immutable when `immutable` is set")
-        )
+        causes.append(forbidden_error("data", "field is immutable when `immutable` is set"))
     return causes
 
 
@@ -485,8 +434,6 @@ def validate_object(kind: str, item: Object, old: Object | None = None) -> list[
     validator = _VALIDATORS_BY_KIND.get(kind)
     if validator is not None:
         errors += validator(item, old)
-    if kind == "Pod" and old is not None:
-        errors += _validate_pod_update(item, old)
     return errors
 
 
@@ -507,8 +454,8 @@ def _validate_pod_update(item: Object, old: Object) -> list[StatusCause]:
     if get_immutable_fields(item) == get_immutable_fields(old):
         return []
     text = (
-        "Forbidden: pod updates may not change fields other than `spec.containers[*].image`,"
+        "pod updates may not change fields other than `spec.containers[*].image`,"
         "`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing "
         "tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)"
     )
-    return [("spec", "FieldValueForbidden", text)]
+    return [forbidden_error("spec", text)]

@@ -15,20 +15,20 @@ from meshlab.emulate.kubernetes.server.identity import ServiceAccountTokens
 from meshlab.emulate.kubernetes.server.rest import RestHandler, is_meshlab_request
 from meshlab.emulate.kubernetes.server.streams import BackendProxy, Dial
 from meshlab.emulate.kubernetes.server.watching import BOOKMARK_EVERY_S
-from meshlab.emulate.kubernetes.storage.admission import AdmissionChain
 from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry
 from meshlab.emulate.kubernetes.storage.store import KeyValueStorage
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.api_faults import ApiFault, ApiFaultInjector
-from meshlab.emulate.network.https import HttpsServer
+from meshlab.emulate.network.https import HttpsServer, create_server_context
 from meshlab.emulate.network.sockets import create_listening_socket
+from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.live.key_pair import load_key_pair
 
 if TYPE_CHECKING:
     from aiohttp import web
 
 _RETRY_S = 1.0
-_suppress_response: ContextVar[bool] = ContextVar("held_back", default=False)
+_suppress_response: ContextVar[bool] = ContextVar("suppress_response", default=False)
 """Whether an injected fault suppresses the response to the current request."""
 
 
@@ -53,10 +53,7 @@ class ServingTls:
 
     def create_serving_context(self) -> ssl.SSLContext:
         """Create the server TLS context. Client certificates are optional, and verified if presented."""
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.minimum_version = ssl.TLSVersion.TLSv1_2
-        load_key_pair(context, self.certificate, self.key)
-        context.load_verify_locations(cadata=self.client_ca.decode())
+        context = create_server_context(self.certificate, self.key, self.client_ca)
         context.verify_mode = ssl.CERT_OPTIONAL
         context.set_alpn_protocols(["http/1.1"])
         return context
@@ -96,12 +93,8 @@ class ApiServer:
         The cluster addresses of all API servers, for the endpoints of the ``kubernetes`` Service.
     dial
         Maps a cluster address and port to the host and port to connect to.
-    weather
+    fault_injector
         The source of random API faults. None disables them.
-    issuer
-        The issuer of service account tokens.
-    pod_security
-        The Pod Security level enforced in namespaces that do not set one.
     """
 
     def __init__(
@@ -114,24 +107,18 @@ class ApiServer:
         endpoints: list[str] | None = None,
         service_network: str = "10.96.0.0/12",
         dial: Dial = dial_loopback,
-        pod_security: str = "baseline",
-        issuer: str = "https://kubernetes.default.svc.cluster.local",
         bookmark_every_s: float = BOOKMARK_EVERY_S,
-        host: str = "127.0.0.1",
-        weather: ApiFaultInjector | None = None,
+        fault_injector: ApiFaultInjector | None = None,
     ) -> None:
-        self._fault_injector = weather or ApiFaultInjector()
+        self._fault_injector = fault_injector or ApiFaultInjector()
         self._tls = tls
-        self._requested_port = port
-        self._host = host
-        self._advertise = advertise
         self._endpoints = endpoints if endpoints is not None else ([advertise] if advertise else [])
         self._service_network = service_network
-        self.registry = ObjectRegistry(storage, AdmissionChain(service_network, pod_security))
-        tokens = ServiceAccountTokens(tls.service_account_key, issuer)
+        self.registry = ObjectRegistry(storage, service_network)
+        tokens = ServiceAccountTokens(tls.service_account_key)
         local_address = loopback(advertise) if advertise else None
         self._backend_proxy = BackendProxy(self.registry, dial, local_address, tls.create_kubelet_context())
-        advertised_address = f"{advertise or host}:6443"
+        advertised_address = f"{advertise or '127.0.0.1'}:6443"
         self._rest = RestHandler(
             self.registry,
             tokens,
@@ -153,7 +140,7 @@ class ApiServer:
         application.router.add_route("*", "/{path:.*}", self._handle)
         application.on_response_prepare.append(_abort_if_suppressed)
         tls = self._tls.create_serving_context()
-        listen_socket = create_listening_socket(self._host, self._requested_port, backlog=512)
+        listen_socket = create_listening_socket("127.0.0.1", self.port, backlog=512)
         self._server = await HttpsServer.start(application, listen_socket, tls)
         self.port = self._server.port
         self._bootstrap_task = asyncio.create_task(
@@ -212,10 +199,7 @@ class ApiServer:
 
     async def stop(self) -> None:
         """Stop listening, and close all client and storage connections."""
-        if self._bootstrap_task is not None:
-            self._bootstrap_task.cancel()
-            await asyncio.gather(self._bootstrap_task, return_exceptions=True)
-            self._bootstrap_task = None
+        await cancel_and_wait(self._bootstrap_task)
         server, self._server = self._server, None
         if server is not None:
             await server.stop()

@@ -2,7 +2,8 @@
 
 from meshlab.emulate.kubernetes.objects.resources import get_resource_by_kind
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
-from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry, WriteOptions
+from meshlab.emulate.kubernetes.storage.ownership import WriteOptions
+from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry
 
 NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
 _RBAC_API_VERSION = "rbac.authorization.k8s.io/v1"

@@ -11,7 +11,6 @@ from meshlab.emulate.kubernetes.objects import schemas
 from meshlab.emulate.kubernetes.objects.resources import RESOURCES, ApiResource, list_api_groups
 from meshlab.emulate.kubernetes.objects.status import Object
 
-AGGREGATED_MEDIA_PARAMETER = "as=APIGroupDiscoveryList"
 PATCH_CONTENT_TYPES = (
     "application/apply-patch+yaml",
     "application/json-patch+json",
@@ -80,12 +79,6 @@ def build_api_group(group: str) -> Object | None:
     return {"kind": "APIGroup", "apiVersion": "v1", **_build_group_entry(group)}
 
 
-def _hash_storage_version(text: str) -> str:
-    import base64
-
-    return base64.b64encode(hashlib.sha256(text.encode()).digest()[:8]).decode()
-
-
 def build_resource_list(group: str, version: str) -> Object | None:
     """The body of ``/api/v1`` or ``/apis/GROUP/VERSION``."""
     if (group and group not in list_api_groups()) or (version not in _list_versions(group)):
@@ -105,8 +98,6 @@ def build_resource_list(group: str, version: str) -> Object | None:
             entry["shortNames"] = list(resource.short_names)
         if resource.categories:
             entry["categories"] = list(resource.categories)
-        if "list" in resource.verbs:
-            entry["storageVersionHash"] = _hash_storage_version(f"{resource.api_version}/{resource.kind}")
         entries.append(entry)
         for name, verbs, (sub_group, sub_version, kind) in resource.subresources:
             subresource_entry: Object = {
@@ -124,56 +115,6 @@ def build_resource_list(group: str, version: str) -> Object | None:
         "apiVersion": "v1",
         "groupVersion": f"{group}/{version}" if group else version,
         "resources": entries,
-    }
-
-
-def _build_aggregated_resource(resource: ApiResource) -> Object:
-    entry: Object = {
-        "resource": resource.plural,
-        "responseKind": {"group": resource.group, "version": resource.version, "kind": resource.kind},
-        "scope": "Namespaced" if resource.namespaced else "Cluster",
-        "singularResource": resource.singular_name,
-        "verbs": list(resource.verbs),
-    }
-    if resource.short_names:
-        entry["shortNames"] = list(resource.short_names)
-    if resource.categories:
-        entry["categories"] = list(resource.categories)
-    if resource.subresources:
-        entry["subresources"] = [
-            {
-                "subresource": name,
-                "responseKind": {"group": group, "version": version, "kind": kind},
-                "verbs": list(verbs),
-            }
-            for name, verbs, (group, version, kind) in resource.subresources
-        ]
-    return entry
-
-
-@cache
-def build_aggregated_discovery(core: bool, version: str) -> Object:
-    """Aggregated discovery of the core group or of all named ones, in ``version`` v2 or v2beta1."""
-    items = []
-    for group in [""] if core else list_api_groups():
-        versions = [
-            {
-                "version": group_version,
-                "resources": [
-                    _build_aggregated_resource(resource)
-                    for resource in RESOURCES
-                    if (resource.group, resource.version) == (group, group_version)
-                ],
-                "freshness": "Current",
-            }
-            for group_version in _list_versions(group)
-        ]
-        items.append({"metadata": {"name": group} if group else {}, "versions": versions})
-    return {
-        "kind": "APIGroupDiscoveryList",
-        "apiVersion": f"apidiscovery.k8s.io/{version}",
-        "metadata": {},
-        "items": items,
     }
 
 
@@ -257,35 +198,3 @@ def build_openapi_index() -> Object:
         digest = hashlib.sha512(document).hexdigest().upper()
         paths[path] = {"serverRelativeURL": f"/openapi/v3/{path}?hash={digest}"}
     return {"paths": paths}
-
-
-@cache
-def build_openapi_v2() -> bytes:
-    """The OpenAPI v2 document of everything served, as JSON."""
-    definitions: Object = {}
-    for path in schemas.list_group_versions():
-        definitions |= schemas.get_group_schemas(path)
-    text = json.dumps(definitions, separators=(",", ":")).replace("#/components/schemas/", "#/definitions/")
-    paths = {
-        name: item for path in schemas.list_group_versions() for name, item in _build_paths(path).items()
-    }
-    document = {
-        "swagger": "2.0",
-        "info": {"title": "Kubernetes", "version": schemas.get_version()},
-        "paths": {name: {} for name in paths},
-        "definitions": _unwrap_references(json.loads(text)),
-    }
-    return json.dumps(document, separators=(",", ":")).encode()
-
-
-def _unwrap_references(value: object) -> object:
-    """Replace each single-element ``allOf`` with the bare reference that OpenAPI v2 uses."""
-    if isinstance(value, dict):
-        all_of = value.get("allOf")
-        if isinstance(all_of, list) and len(all_of) == 1:
-            siblings = {k: v for k, v in value.items() if k not in ("allOf", "default")}
-            return {k: _unwrap_references(v) for k, v in siblings.items()} | all_of[0]
-        return {k: _unwrap_references(v) for k, v in value.items()}
-    if isinstance(value, list):
-        return [_unwrap_references(v) for v in value]
-    return value

@@ -15,6 +15,9 @@ from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry
 
 MASTERS_GROUP = "system:masters"
+
+TOKEN_ISSUER = "https://kubernetes.default.svc.cluster.local"
+"""The ``iss`` claim of service account tokens, and their default audience."""
 _TRUSTED_USERS = {"system:kube-controller-manager", "system:kube-scheduler", "system:apiserver"}
 HEALTH_PATHS = ("livez", "readyz", "healthz")
 """The health endpoints, which every authenticated user may read."""
@@ -85,13 +88,10 @@ class ServiceAccountTokens:
     ----------
     key
         The private key, PEM. All API servers of a cluster share it.
-    issuer
-        The ``iss`` claim; also the default audience.
     """
 
-    def __init__(self, key: bytes, issuer: str) -> None:
+    def __init__(self, key: bytes) -> None:
         self._signer = JwtSigner(key)
-        self._issuer = issuer
 
     def issue(
         self,
@@ -114,11 +114,11 @@ class ServiceAccountTokens:
                 "uid": bound_object.get("uid", ""),
             }
         claims = {
-            "aud": audiences or [self._issuer],
+            "aud": audiences or [TOKEN_ISSUER],
             "exp": now + lifetime_s,
             "iat": now,
             "nbf": now,
-            "iss": self._issuer,
+            "iss": TOKEN_ISSUER,
             "sub": f"system:serviceaccount:{namespace}:{name}",
             "kubernetes.io": kube_claims,
         }
@@ -126,7 +126,7 @@ class ServiceAccountTokens:
 
     def match_audiences(self, token: str, requested: Iterable[str]) -> list[str]:
         """Return the requested audiences that a valid token includes. With none requested, match the issuer."""
-        return sorted((set(requested) or {self._issuer}) & set(self._signer.verify(token)["aud"]))
+        return sorted((set(requested) or {TOKEN_ISSUER}) & set(self._signer.verify(token)["aud"]))
 
     async def authenticate(
         self, token: str, registry: ObjectRegistry, audiences: Iterable[str] = ()
@@ -138,17 +138,12 @@ class ServiceAccountTokens:
             namespace, account = kube_claims["namespace"], kube_claims["serviceaccount"]
         except KeyError, TypeError:
             return None
-        if claims["iss"] != self._issuer or claims["exp"] < time.time():
+        if claims["iss"] != TOKEN_ISSUER or claims["exp"] < time.time():
             return None
         if not self.match_audiences(token, audiences):
             return None
-        try:
-            stored_account = await registry.get(get_resource("serviceaccounts"), namespace, account["name"])
-        except ApiError as error:
-            if error.code == 404:
-                return None
-            raise
-        if stored_account["metadata"]["uid"] != account["uid"]:
+        stored_account = await registry.find(get_resource("serviceaccounts"), namespace, account["name"])
+        if stored_account is None or stored_account["metadata"]["uid"] != account["uid"]:
             return None
         extra = {}
         if "pod" in kube_claims:

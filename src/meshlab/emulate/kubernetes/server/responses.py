@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.kubernetes.objects import status
-from meshlab.emulate.kubernetes.objects.status import Object
+from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.server import discovery, openapi_v2
 
 if TYPE_CHECKING:
@@ -32,18 +32,19 @@ def build_response(body: Any, code: int = 200, warnings: list[str] | None = None
     return web.Response(status=code, body=encode_json(body), content_type=JSON, headers=headers)
 
 
-def serve_discovery(request: web.Request, path: str, address: str) -> web.StreamResponse:
-    """Serve a version, discovery or OpenAPI document."""
+def build_error_response(error: ApiError) -> web.Response:
+    response = build_response(error.status, error.code)
+    if error.retry_after_s is not None:
+        response.headers["Retry-After"] = str(error.retry_after_s)
+    return response
+
+
+def serve_discovery(path: str, address: str) -> web.StreamResponse:
+    """Serve a version, discovery or OpenAPI document. Clients that prefer aggregated discovery fall back to these."""
     from aiohttp import web
 
-    accept = request.headers.get("Accept", "")
     if path == "/version":
         return build_response(discovery.build_version_info())
-    if path in ("/api", "/apis") and discovery.AGGREGATED_MEDIA_PARAMETER in accept:
-        version = "v2" if "v=v2;" in accept.replace(",", ";") + ";" else "v2beta1"
-        body = encode_json(discovery.build_aggregated_discovery(path == "/api", version))
-        content_type = f"{JSON};g=apidiscovery.k8s.io;v={version};{discovery.AGGREGATED_MEDIA_PARAMETER}"
-        return web.Response(body=body, headers={"Content-Type": content_type, "Vary": "Accept"})
     if path == "/api":
         return build_response(discovery.build_api_versions(address))
     if path == "/apis":
@@ -55,10 +56,7 @@ def serve_discovery(request: web.Request, path: str, address: str) -> web.Stream
         if document is not None:
             return web.Response(body=document, content_type=JSON)
     if path == "/openapi/v2":
-        if "protobuf" in accept and not accept.startswith(JSON):
-            headers = {"Content-Type": openapi_v2.CONTENT_TYPE}
-            return web.Response(body=openapi_v2.encode_document(), headers=headers)
-        return web.Response(body=discovery.build_openapi_v2(), content_type=JSON)
+        return web.Response(body=openapi_v2.encode_document(), content_type=openapi_v2.CONTENT_TYPE)
     segments = path.strip("/").split("/")
     listing: Object | None = None
     if segments[0] == "api" and len(segments) == 2:

@@ -10,9 +10,12 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from ruamel.yaml import YAML, YAMLError
+
 from meshlab.emulate.kubernetes.objects import patches, protobuf, schemas, selectors, status
 from meshlab.emulate.kubernetes.objects.resources import get_resource
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
+from meshlab.emulate.kubernetes.objects.validation import invalid_error, required_error
 from meshlab.emulate.kubernetes.server import discovery, subresources, tables
 from meshlab.emulate.kubernetes.server.identity import (
     HEALTH_PATHS,
@@ -26,18 +29,20 @@ from meshlab.emulate.kubernetes.server.identity import (
 from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo, is_resource_path, parse_request
 from meshlab.emulate.kubernetes.server.responses import (
     JSON,
+    build_error_response,
     build_response,
-    encode_json,
     get_table_include_policy,
     serve_discovery,
 )
 from meshlab.emulate.kubernetes.server.reviews import ReviewHandler
 from meshlab.emulate.kubernetes.server.streams import BackendProxy
 from meshlab.emulate.kubernetes.server.watching import WatchStream
+from meshlab.emulate.kubernetes.storage import deletion
 from meshlab.emulate.kubernetes.storage.admission import check_namespace_deletion
 from meshlab.emulate.kubernetes.storage.events import to_core_event, to_events_v1
-from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry, WriteOptions, WriteResult
-from meshlab.emulate.kubernetes.storage.store import StorageUnavailable
+from meshlab.emulate.kubernetes.storage.ownership import WriteOptions
+from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry, WriteResult
+from meshlab.emulate.kubernetes.storage.store import KeyChanged, StorageUnavailable
 from meshlab.emulate.network.api_faults import ApiFaultInjector
 
 if TYPE_CHECKING:
@@ -45,7 +50,7 @@ if TYPE_CHECKING:
 
 _VERSION_REQUIRED_RESOURCES = ("leases", "poddisruptionbudgets")
 """Resources whose updates must carry a resourceVersion (``AllowUnconditionalUpdate`` is false)."""
-_MISSING_VERSION_MESSAGE = "Invalid value: 0: must be specified for an update"
+_SUCCESS: Object = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
 
 
 def is_meshlab_request(request: web.Request) -> bool:
@@ -88,20 +93,12 @@ class RestHandler:
 
     async def handle(self, request: web.Request) -> web.StreamResponse:
         """Handle a request and convert API and storage errors to Status responses."""
-        from aiohttp import web
-
         try:
             return await self._dispatch(request)
         except ApiError as error:
-            headers = {}
-            if error.retry_after_s is not None:
-                headers["Retry-After"] = str(error.retry_after_s)
-            return web.Response(
-                status=error.code, body=encode_json(error.status), content_type=JSON, headers=headers
-            )
+            return build_error_response(error)
         except StorageUnavailable:
-            body = encode_json(status.storage_timed_out().status)
-            return web.Response(status=500, body=body, content_type=JSON)
+            return build_error_response(status.storage_timed_out())
 
     async def _authenticate(self, request: web.Request) -> KubeUser | None:
         transport = request.transport
@@ -129,7 +126,7 @@ class RestHandler:
             await self._authorizer.authorize(user, replace(info.attributes, selector=selector))
             return await self._serve_resource(request, info, user)
         await self._authorizer.authorize(user, AccessAttributes(request.method.lower(), path=path))
-        return serve_discovery(request, path.rstrip("/"), self._address)
+        return serve_discovery(path.rstrip("/"), self._address)
 
     async def _serve_health(self, request: web.Request, name: str) -> web.Response:
         from aiohttp import web
@@ -164,9 +161,7 @@ class RestHandler:
         if info.subresource == "attach":
             raise ApiError(501, "", "attach is not available on the embedded cluster")
         if info.verb not in info.resource.verbs and not info.subresource:
-            raise ApiError(
-                405, "MethodNotAllowed", "the server does not allow this method on the requested resource"
-            )
+            raise status.method_not_allowed()
         match info.verb:
             case "get":
                 return await self._get(request, info)
@@ -201,12 +196,7 @@ class RestHandler:
         if raw.startswith(protobuf.MAGIC):
             return protobuf.decode(raw)
         if "protobuf" in content_type or "cbor" in content_type:
-            raise ApiError(
-                415,
-                "UnsupportedMediaType",
-                "the body of the request was in an unknown format - accepted media types include: application/json, "
-                "application/yaml",
-            )
+            raise status.unsupported_media_type(["application/json", "application/yaml"])
         if not raw:
             return {}
         try:
@@ -214,8 +204,6 @@ class RestHandler:
         except ValueError as error:
             if "yaml" not in content_type:
                 raise status.bad_request(f"the object provided is not valid JSON: {error}") from None
-        from ruamel.yaml import YAML
-        from ruamel.yaml.error import YAMLError
 
         try:
             return YAML(typ="safe").load(raw)
@@ -239,7 +227,7 @@ class RestHandler:
     async def _get(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
         item = await self._registry.get(info.resource, info.namespace, info.name)
         if info.subresource == "scale":
-            return build_response(subresources.build_scale(info.resource, item))
+            return build_response(subresources.build_scale(item))
         include_policy = get_table_include_policy(request)
         if include_policy is not None:
             metadata = {"resourceVersion": item["metadata"]["resourceVersion"]}
@@ -277,18 +265,8 @@ class RestHandler:
 
         version = request.query.get("resourceVersion", "")
         if version and not version.isdigit():
-            raise status.invalid(
-                "ListOptions",
-                "meta.k8s.io",
-                "",
-                [
-                    (
-                        "resourceVersion",
-                        "FieldValueInvalid",
-                        f'Invalid value: "{version}": strconv.ParseUint: invalid syntax',
-                    )
-                ],
-            )
+            cause = invalid_error("resourceVersion", version, "strconv.ParseUint: invalid syntax")
+            raise status.invalid("ListOptions", "meta.k8s.io", "", [cause])
         stream = WatchStream(
             self._registry,
             info,
@@ -313,21 +291,15 @@ class RestHandler:
         write_options = self._parse_write_options(request, info, user)
         await self._authorizer.authorize_grant(user, info.attributes, body)
         if info.subresource == "binding":
-            await subresources.bind(self._registry, info.namespace, info.name, body, write_options)
-            return build_response(
-                {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}, 201
-            )
+            await subresources.bind(self._registry, info.namespace, info.name, body)
+            return build_response(_SUCCESS | {"code": 201}, 201)
         if info.subresource == "eviction":
             await subresources.evict(self._registry, info.namespace, info.name, body, write_options)
-            return build_response(
-                {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}, 201
-            )
+            return build_response(_SUCCESS | {"code": 201}, 201)
         if info.subresource == "token":
             return build_response(await self._reviews.issue_token(info.namespace, info.name, body), 201)
         if info.name:
-            raise ApiError(
-                405, "MethodNotAllowed", "the server does not allow this method on the requested resource"
-            )
+            raise status.method_not_allowed()
         # Only reviews cannot be listed. They are evaluated instead of stored.
         if "list" not in info.resource.verbs:
             return build_response(
@@ -361,13 +333,7 @@ class RestHandler:
         """Return whether a server-side apply or PUT targets an object that does not exist."""
         if info.method != "PUT" and request.content_type != "application/apply-patch+yaml":
             return False
-        try:
-            await self._registry.get(info.resource, info.namespace, info.name)
-        except ApiError as error:
-            if error.code != 404:
-                raise
-            return True
-        return False
+        return await self._registry.find(info.resource, info.namespace, info.name) is None
 
     async def _put(self, info: RequestInfo, body: Object, write_options: WriteOptions) -> WriteResult:
         resource = info.resource
@@ -384,7 +350,7 @@ class RestHandler:
             if resource.plural in _VERSION_REQUIRED_RESOURCES and not body.get("metadata", {}).get(
                 "resourceVersion"
             ):
-                cause = ("metadata.resourceVersion", "FieldValueInvalid", _MISSING_VERSION_MESSAGE)
+                cause = invalid_error("metadata.resourceVersion", 0, "must be specified for an update")
                 raise status.invalid(resource.plural, resource.group, info.name, [cause])
             return body
 
@@ -399,18 +365,12 @@ class RestHandler:
             raise
 
     async def _finalize(self, info: RequestInfo, finalizers: list[str]) -> WriteResult:
-        from meshlab.emulate.kubernetes.storage.store import KeyChanged
-
         def set_finalizers(item: Object) -> Object:
             item["spec"] = {**item.get("spec", {}), "finalizers": finalizers}
             return item
 
-        item = await subresources.write_raw(self._registry, info.resource, "", info.name, set_finalizers)
-        if (
-            item["metadata"].get("deletionTimestamp")
-            and not finalizers
-            and not item["metadata"].get("finalizers")
-        ):
+        item = await self._registry.update_unchecked(info.resource, "", info.name, set_finalizers)
+        if deletion.is_ready_for_removal(item):
             key = info.resource.build_key("", info.name)
             try:
                 await self._registry.storage.delete(key, int(item["metadata"]["resourceVersion"]))
@@ -426,17 +386,9 @@ class RestHandler:
         schema = schemas.find_kind_schema(resource.group, resource.version, resource.kind) or {}
         if content_type == "application/apply-patch+yaml":
             if "fieldManager" not in request.query:
-                cause = ("fieldManager", "FieldValueRequired", "Required value: is required for apply patch")
+                cause = required_error("fieldManager", "is required for apply patch")
                 raise status.invalid("PatchOptions", "meta.k8s.io", "", [cause])
-            apply_options = WriteOptions(
-                write_options.manager,
-                write_options.dry_run,
-                write_options.validation,
-                write_options.subresource,
-                write_options.force,
-                True,
-                write_options.user,
-            )
+            apply_options = replace(write_options, apply=True)
             return await self._registry.apply(resource, info.namespace, info.name, body, apply_options)
         mutate: Callable[[Object], Object]
         if content_type == "application/json-patch+json":
@@ -446,12 +398,7 @@ class RestHandler:
         elif content_type == "application/strategic-merge-patch+json":
             mutate = lambda item: patches.apply_strategic_merge(item, body, schema)  # noqa: E731
         else:
-            raise ApiError(
-                415,
-                "UnsupportedMediaType",
-                "the body of the request was in an unknown format - accepted media types include: "
-                + ", ".join(discovery.PATCH_CONTENT_TYPES),
-            )
+            raise status.unsupported_media_type(discovery.PATCH_CONTENT_TYPES)
         if info.subresource == "scale":
             return await subresources.rescale(
                 self._registry, resource, info.namespace, info.name, mutate, write_options
@@ -471,7 +418,7 @@ class RestHandler:
         if "orphanDependents" in query:
             options["orphanDependents"] = query["orphanDependents"] == "true"
         if options.get("dryRun"):
-            write_options = WriteOptions(write_options.manager, True, write_options.validation)
+            write_options = replace(write_options, dry_run=True)
         if not info.name:
             listing = await self._registry.list(
                 info.resource, info.namespace, self._build_filter(request, info)
@@ -496,9 +443,7 @@ class RestHandler:
         details: Object = {"name": info.name, "kind": info.resource.plural, "uid": item["metadata"]["uid"]}
         if info.resource.group:
             details["group"] = info.resource.group
-        return build_response(
-            {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details}
-        )
+        return build_response(_SUCCESS | {"details": details})
 
 
 def _add_strict_validation(

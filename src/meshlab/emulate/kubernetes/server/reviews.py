@@ -1,7 +1,5 @@
 """The emulated API server's handlers for TokenReviews, access reviews (``kubectl auth can-i``) and TokenRequests."""
 
-import datetime
-
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.resources import ApiResource, get_resource
 from meshlab.emulate.kubernetes.objects.status import Object, invalid
@@ -88,14 +86,13 @@ class ReviewHandler:
         token, expires_at = self._tokens.issue(
             account, spec.get("audiences"), lifetime_s, spec.get("boundObjectRef")
         )
-        expiry = datetime.datetime.fromtimestamp(expires_at, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
         spec["expirationSeconds"] = lifetime_s
         return {
             "kind": "TokenRequest",
             "apiVersion": "authentication.k8s.io/v1",
             "metadata": {"name": name, "namespace": namespace, "creationTimestamp": meta.now()},
             "spec": spec,
-            "status": {"token": token, "expirationTimestamp": expiry},
+            "status": {"token": token, "expirationTimestamp": meta.format_timestamp(expires_at)},
         }
 
 

@@ -12,8 +12,8 @@ from meshlab.emulate.kubernetes.objects.resources import get_resource
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo
 from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry
-from meshlab.emulate.network.sockets import create_client_socket
-from meshlab.emulate.network.websocket_proxy import is_websocket_request, proxy_websocket
+from meshlab.emulate.network.http_proxy import is_websocket_request, proxy_websocket, relay_response
+from meshlab.emulate.network.sockets import create_client_session
 
 if TYPE_CHECKING:
     import aiohttp
@@ -83,15 +83,8 @@ class BackendProxy:
         import aiohttp
 
         if self._session is None:
-            connector = aiohttp.TCPConnector(
-                local_addr=None if self._local_addr is None else (self._local_addr, 0),
-                socket_factory=create_client_socket,
-                limit=0,
-            )
             timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S)
-            self._session = aiohttp.ClientSession(
-                connector=connector, timeout=timeout, auto_decompress=False, trust_env=False
-            )
+            self._session = create_client_session(self._local_addr, timeout=timeout, auto_decompress=False)
         return self._session
 
     async def close(self) -> None:
@@ -124,12 +117,7 @@ class BackendProxy:
                         "BadRequest" if backend_response.status == 400 else "NotFound",
                         text,
                     )
-                response = web.StreamResponse(headers={"Content-Type": "text/plain"})
-                await response.prepare(request)
-                async for chunk in backend_response.content.iter_any():
-                    await response.write(chunk)
-                await response.write_eof()
-                return response
+                return await relay_response(request, backend_response, {"Content-Type": "text/plain"})
         except (aiohttp.ClientError, TimeoutError) as error:
             detail = f'Get "https://{address}:{port}/containerLogs/{info.namespace}/{info.name}/{container}": {error}'
             raise ApiError(500, "InternalError", f"Internal error occurred: {detail}") from None
@@ -186,9 +174,8 @@ class BackendProxy:
         if info.resource.plural == "services":
             return scheme, *await self._resolve_service(info.namespace, name, requested_port)
         if info.resource.plural == "nodes":
-            node = await self._registry.get(get_resource("nodes"), "", name)
-            address = next(a["address"] for a in node["status"]["addresses"] if a["type"] == "InternalIP")
-            return "https", address, int(requested_port or 10250)
+            address, port = await self._get_kubelet_address(name)
+            return "https", address, int(requested_port or port)
         pod = await self._registry.get(get_resource("pods"), info.namespace, name)
         address = pod["status"].get("podIP")
         if not address:
@@ -220,7 +207,6 @@ class BackendProxy:
     async def proxy(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
         """Forward an HTTP request to a pod, service or node and stream the response back."""
         import aiohttp
-        from aiohttp import web
         from yarl import URL
 
         scheme, address, port = await self._resolve_target(info)
@@ -245,12 +231,7 @@ class BackendProxy:
                 response_headers = {
                     k: v for k, v in backend_response.headers.items() if k.lower() not in _STRIPPED_HEADERS
                 }
-                response = web.StreamResponse(status=backend_response.status, headers=response_headers)
-                await response.prepare(request)
-                async for chunk in backend_response.content.iter_any():
-                    await response.write(chunk)
-                await response.write_eof()
-                return response
+                return await relay_response(request, backend_response, response_headers)
         except (aiohttp.ClientError, TimeoutError, asyncio.IncompleteReadError, OSError) as error:
             reason = _format_dial_error(error, address, port)
             raise ApiError(503, "ServiceUnavailable", f"error trying to reach service: {reason}") from None

@@ -5,12 +5,12 @@ from typing import Any
 from meshlab.emulate.kubernetes.objects import meta, selectors, status
 from meshlab.emulate.kubernetes.objects.resources import ApiResource, get_resource
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
-from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry, WriteOptions, WriteResult
+from meshlab.emulate.kubernetes.objects.validation import required_error
+from meshlab.emulate.kubernetes.storage.ownership import WriteOptions
+from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry, WriteResult
 
 
-async def bind(
-    registry: ObjectRegistry, namespace: str, name: str, body: Object, write_options: WriteOptions
-) -> None:
+async def bind(registry: ObjectRegistry, namespace: str, name: str, body: Object) -> None:
     """Assign an unscheduled pod to a node.
 
     Raises
@@ -20,7 +20,7 @@ async def bind(
     """
     target = (body.get("target") or {}).get("name", "")
     if not target:
-        raise status.invalid("Binding", "", name, [("target.name", "FieldValueRequired", "Required value")])
+        raise status.invalid("Binding", "", name, [required_error("target.name")])
 
     def assign(pod: Object) -> Object:
         node = pod["spec"].get("nodeName")
@@ -33,41 +33,11 @@ async def bind(
                 "pods/binding", "", name, f'pod {name} is already assigned to node "{node}"'
             )
         pod["spec"]["nodeName"] = target
-        _set_condition(pod, {"type": "PodScheduled", "status": "True", "lastTransitionTime": meta.now()})
+        conditions = pod.setdefault("status", {}).setdefault("conditions", [])
+        meta.set_condition(conditions, {"type": "PodScheduled", "status": "True"})
         return pod
 
-    pods = get_resource("pods")
-    entry = await registry._get_entry(pods, namespace, name)
-    if entry is None:
-        raise status.not_found("pods", "", name)
-    await write_raw(registry, pods, namespace, name, assign)
-
-
-def _set_condition(pod: Object, condition: Object) -> None:
-    conditions = pod.setdefault("status", {}).setdefault("conditions", [])
-    conditions[:] = [c for c in conditions if c["type"] != condition["type"]] + [condition]
-
-
-async def write_raw(
-    registry: ObjectRegistry, resource: ApiResource, namespace: str, name: str, mutate: Any
-) -> Object:
-    """Modify a stored object without validation or admission, retrying on conflict. For the server's internal use."""
-    from meshlab.emulate.kubernetes.storage.store import KeyChanged
-    from meshlab.emulate.kubernetes.storage.watchcache import decode, encode
-
-    while True:
-        entry = await registry._get_entry(resource, namespace, name)
-        if entry is None:
-            raise status.not_found(resource.plural, resource.group, name)
-        item: Object = mutate(decode(entry.value, entry.revision))
-        try:
-            revision = await registry._call_storage(
-                registry.storage.update(entry.key, encode(item), entry.revision)
-            )
-        except KeyChanged:
-            continue
-        item["metadata"]["resourceVersion"] = str(revision)
-        return item
+    await registry.update_unchecked(get_resource("pods"), namespace, name, assign)
 
 
 async def evict(
@@ -130,10 +100,10 @@ async def _consume_disruption(
             budget_status.setdefault("disruptedPods", {})[meta.get_name(pod)] = meta.now()
         return budget
 
-    await write_raw(registry, get_resource("poddisruptionbudgets"), namespace, budget_name, decrement)
+    await registry.update_unchecked(get_resource("poddisruptionbudgets"), namespace, budget_name, decrement)
 
 
-def build_scale(resource: ApiResource, item: Object) -> Object:
+def build_scale(item: Object) -> Object:
     """Build the Scale object of a workload."""
     selector = item["spec"].get("selector") or {}
     metadata = {
@@ -162,7 +132,7 @@ async def rescale(
     """Change the replica count through the scale subresource."""
 
     def apply_scale(item: Object) -> Object:
-        scale = mutate(build_scale(resource, item))
+        scale = mutate(build_scale(item))
         version = scale.get("metadata", {}).get("resourceVersion")
         if version and version != item["metadata"]["resourceVersion"]:
             raise status.conflict(resource.plural, resource.group, name)
@@ -170,4 +140,4 @@ async def rescale(
         return item
 
     result = await registry.update(resource, namespace, name, apply_scale, write_options)
-    return WriteResult(build_scale(resource, result.item), False, result.warnings)
+    return WriteResult(build_scale(result.item), False, result.warnings)

@@ -21,6 +21,10 @@ def format_age(timestamp: str | None) -> str:
     return format_duration(time.time() - meta.parse_time(timestamp))
 
 
+def _get_age(item: Object) -> str:
+    return format_age(item["metadata"].get("creationTimestamp"))
+
+
 def format_duration(seconds: float) -> str:
     """Format a duration in kubectl's short form."""
     total = int(max(0.0, seconds))
@@ -81,7 +85,7 @@ def _build_pod_cells(pod: Object) -> list[Cell]:
         f"{ready_count}/{len(spec.get('containers') or ())}",
         format_pod_status(pod),
         _format_restarts(pod),
-        format_age(pod["metadata"].get("creationTimestamp")),
+        _get_age(pod),
         status.get("podIP") or "<none>",
         spec.get("nodeName") or "<none>",
         status.get("nominatedNodeName") or "<none>",
@@ -101,7 +105,7 @@ def _build_node_cells(node: Object) -> list[Cell]:
     if ready_condition is None:
         states = ["Unknown"]
     else:
-        states = [{"True": "Ready", "False": "NotReady"}.get(ready_condition["status"], "NotReady")]
+        states = ["Ready" if ready_condition["status"] == "True" else "NotReady"]
     if node.get("spec", {}).get("unschedulable"):
         states.append("SchedulingDisabled")
     status = node.get("status", {})
@@ -110,7 +114,7 @@ def _build_node_cells(node: Object) -> list[Cell]:
     return [
         ",".join(states),
         format_node_roles(node),
-        format_age(node["metadata"].get("creationTimestamp")),
+        _get_age(node),
         info.get("kubeletVersion", ""),
         addresses.get("InternalIP", "<none>"),
         addresses.get("ExternalIP", "<none>"),
@@ -138,7 +142,7 @@ def _build_service_cells(service: Object) -> list[Cell]:
         spec.get("clusterIP") or "<none>",
         spec.get("externalName") or "<none>",
         ports or "<none>",
-        format_age(service["metadata"].get("creationTimestamp")),
+        _get_age(service),
         _format_selector(spec.get("selector")),
     ]
 
@@ -152,7 +156,7 @@ def _build_stateful_set_cells(item: Object) -> list[Cell]:
     status = item.get("status", {})
     return [
         f"{status.get('readyReplicas', 0)}/{item['spec'].get('replicas', 1)}",
-        format_age(item["metadata"].get("creationTimestamp")),
+        _get_age(item),
         *_format_containers_and_images(item),
     ]
 
@@ -163,7 +167,7 @@ def _build_deployment_cells(item: Object) -> list[Cell]:
         f"{status.get('readyReplicas', 0)}/{item['spec'].get('replicas', 1)}",
         status.get("updatedReplicas", 0),
         status.get("availableReplicas", 0),
-        format_age(item["metadata"].get("creationTimestamp")),
+        _get_age(item),
         *_format_containers_and_images(item),
         _format_selector(item["spec"].get("selector")),
     ]
@@ -175,7 +179,7 @@ def _build_replica_set_cells(item: Object) -> list[Cell]:
         item["spec"].get("replicas", 1),
         status.get("replicas", 0),
         status.get("readyReplicas", 0),
-        format_age(item["metadata"].get("creationTimestamp")),
+        _get_age(item),
         *_format_containers_and_images(item),
         _format_selector(item["spec"].get("selector")),
     ]
@@ -190,7 +194,7 @@ def _build_daemon_set_cells(item: Object) -> list[Cell]:
         status.get("updatedNumberScheduled", 0),
         status.get("numberAvailable", 0),
         _format_selector(item["spec"]["template"]["spec"].get("nodeSelector")),
-        format_age(item["metadata"].get("creationTimestamp")),
+        _get_age(item),
         *_format_containers_and_images(item),
         _format_selector(item["spec"].get("selector")),
     ]
@@ -220,7 +224,7 @@ def _build_claim_cells(item: Object) -> list[Cell]:
         _format_access_modes(status.get("accessModes")) if is_bound else "",
         spec.get("storageClassName") or "",
         "<unset>",
-        format_age(item["metadata"].get("creationTimestamp")),
+        _get_age(item),
         spec.get("volumeMode", "<unset>"),
     ]
 
@@ -239,18 +243,18 @@ def _build_volume_cells(item: Object) -> list[Cell]:
         spec.get("storageClassName", ""),
         "<unset>",
         status.get("reason", ""),
-        format_age(item["metadata"].get("creationTimestamp")),
+        _get_age(item),
         spec.get("volumeMode", "<unset>"),
     ]
 
 
 def _build_namespace_cells(item: Object) -> list[Cell]:
-    return [item.get("status", {}).get("phase", ""), format_age(item["metadata"].get("creationTimestamp"))]
+    return [item.get("status", {}).get("phase", ""), _get_age(item)]
 
 
 def _build_data_count_cells(item: Object) -> list[Cell]:
     count = len(item.get("data") or {}) + len(item.get("binaryData") or {})
-    return [count, format_age(item["metadata"].get("creationTimestamp"))]
+    return [count, _get_age(item)]
 
 
 def _build_secret_cells(item: Object) -> list[Cell]:
@@ -283,10 +287,7 @@ def _build_event_cells(item: Object) -> list[Cell]:
 
 
 def _build_lease_cells(item: Object) -> list[Cell]:
-    return [
-        item.get("spec", {}).get("holderIdentity", ""),
-        format_age(item["metadata"].get("creationTimestamp")),
-    ]
+    return [item.get("spec", {}).get("holderIdentity", ""), _get_age(item)]
 
 
 def _build_budget_cells(item: Object) -> list[Cell]:
@@ -295,11 +296,7 @@ def _build_budget_cells(item: Object) -> list[Cell]:
         spec.get(field) if spec.get(field) is not None else "N/A"
         for field in ("minAvailable", "maxUnavailable")
     ]
-    return [
-        *map(str, limits),
-        item.get("status", {}).get("disruptionsAllowed", 0),
-        format_age(item["metadata"].get("creationTimestamp")),
-    ]
+    return [*map(str, limits), item.get("status", {}).get("disruptionsAllowed", 0), _get_age(item)]
 
 
 def _build_storage_class_cells(item: Object) -> list[Cell]:
@@ -308,7 +305,7 @@ def _build_storage_class_cells(item: Object) -> list[Cell]:
         item.get("reclaimPolicy", "Delete"),
         item.get("volumeBindingMode", "Immediate"),
         bool(item.get("allowVolumeExpansion")),
-        format_age(item["metadata"].get("creationTimestamp")),
+        _get_age(item),
     ]
 
 
@@ -318,23 +315,18 @@ def _build_endpoints_cells(item: Object) -> list[Cell]:
         for port in subset.get("ports") or ():
             addresses += [f"{a['ip']}:{port['port']}" for a in subset.get("addresses") or ()]
     text = ",".join(addresses[:3]) + (f" + {len(addresses) - 3} more..." if len(addresses) > 3 else "")
-    return [text or "<none>", format_age(item["metadata"].get("creationTimestamp"))]
+    return [text or "<none>", _get_age(item)]
 
 
 def _build_endpoint_slice_cells(item: Object) -> list[Cell]:
     ports = ",".join(str(p.get("port", "*")) for p in item.get("ports") or ()) or "<unset>"
     addresses = [address for endpoint in item.get("endpoints") or () for address in endpoint["addresses"]]
     text = ",".join(addresses[:3]) + (f" + {len(addresses) - 3} more..." if len(addresses) > 3 else "")
-    return [
-        item.get("addressType", ""),
-        ports,
-        text or "<unset>",
-        format_age(item["metadata"].get("creationTimestamp")),
-    ]
+    return [item.get("addressType", ""), ports, text or "<unset>", _get_age(item)]
 
 
 def _build_service_account_cells(item: Object) -> list[Cell]:
-    return [format_age(item["metadata"].get("creationTimestamp"))]
+    return [_get_age(item)]
 
 
 def _build_role_binding_cells(item: Object) -> list[Cell]:
@@ -349,7 +341,7 @@ def _build_role_binding_cells(item: Object) -> list[Cell]:
 
     return [
         f"{reference.get('kind', '')}/{reference.get('name', '')}",
-        format_age(item["metadata"].get("creationTimestamp")),
+        _get_age(item),
         format_subjects("User"),
         format_subjects("Group"),
         format_subjects("ServiceAccount"),
@@ -361,17 +353,14 @@ def _build_created_at_cells(item: Object) -> list[Cell]:
 
 
 def _build_network_policy_cells(item: Object) -> list[Cell]:
-    return [
-        _format_selector(item.get("spec", {}).get("podSelector")),
-        format_age(item["metadata"].get("creationTimestamp")),
-    ]
+    return [_format_selector(item.get("spec", {}).get("podSelector")), _get_age(item)]
 
 
 def _build_priority_class_cells(item: Object) -> list[Cell]:
     return [
         item.get("value", 0),
         bool(item.get("globalDefault")),
-        format_age(item["metadata"].get("creationTimestamp")),
+        _get_age(item),
         item.get("preemptionPolicy", "PreemptLowerPriority"),
     ]
 

@@ -48,8 +48,6 @@ class WatchStream:
         self._with_columns = True
         """Whether to send the column definitions, which only the first Table carries."""
         self._bookmark_every_s = bookmark_every_s
-        prefix = info.resource.prefix
-        self._prefix = info.resource.build_key(info.namespace, "") if info.namespace else prefix
 
     def _is_in_namespace(self, item: Object) -> bool:
         namespace = self._info.namespace
@@ -124,9 +122,9 @@ class WatchStream:
                     try:
                         wait_s = min(deadline, next_bookmark_at) - now
                         async with asyncio.timeout(max(0.0, wait_s)):
-                            event = await subscription.queue.get()
+                            event = await subscription.get()
                     except TimeoutError:
-                        if loop.time() >= next_bookmark_at and subscription.queue.empty():
+                        if loop.time() >= next_bookmark_at and subscription.empty():
                             await response.write(self._encode_bookmark(max(last_revision, cache.revision)))
                             next_bookmark_at = loop.time() + self._bookmark_every_s
                         continue
@@ -138,7 +136,7 @@ class WatchStream:
                         self._maybe_inject_fault(last_revision, event.revision)
                         await response.write(line)
                     last_revision = max(last_revision, event.revision)
-                if send_bookmarks and subscription.queue.empty():
+                if send_bookmarks and subscription.empty():
                     await response.write(self._encode_bookmark(max(last_revision, cache.revision)))
         except ApiError as error:
             await response.write(self._encode_line("ERROR", error.status))

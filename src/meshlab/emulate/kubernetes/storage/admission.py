@@ -11,8 +11,9 @@ import random
 import time
 
 from meshlab.emulate.kubernetes.objects import meta, status
-from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH, ApiResource
+from meshlab.emulate.kubernetes.objects.resources import ApiResource, get_resource
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
+from meshlab.emulate.kubernetes.objects.validation import invalid_error
 from meshlab.emulate.kubernetes.storage import podsecurity
 from meshlab.emulate.kubernetes.storage.reader import RegistryReader
 from meshlab.emulate.kubernetes.storage.store import KeyChanged, KeyExists, StorageUnavailable
@@ -29,27 +30,16 @@ class AdmissionChain:
 
     Parameters
     ----------
+    reader
+        Looks up existing objects.
     service_network
         The CIDR from which cluster IPs are allocated.
-    pod_security
-        The Pod Security level for namespaces that do not set one, except ``kube-system``.
     """
 
-    def __init__(self, service_network: str = "10.96.0.0/12", pod_security: str = "baseline") -> None:
+    def __init__(self, reader: RegistryReader, service_network: str) -> None:
         self._network = ipaddress.ip_network(service_network)
-        self._pod_security = pod_security
-        self._reader: RegistryReader | None = None
+        self.reader = reader
         self._namespace_deleted_at: dict[str, float] = {}
-
-    def bind(self, reader: RegistryReader) -> None:
-        """Set the reader used to look up existing objects."""
-        self._reader = reader
-
-    @property
-    def reader(self) -> RegistryReader:
-        """The reader set by :meth:`bind`."""
-        assert self._reader is not None
-        return self._reader
 
     async def admit_create(self, resource: ApiResource, item: Object, *, dry_run: bool) -> list[str]:
         """Mutate and validate a new object, and return warnings for the client.
@@ -71,9 +61,7 @@ class AdmissionChain:
         if resource.kind == "PersistentVolumeClaim":
             await self._assign_default_class(item)
         if resource.kind in _KINDS_WITH_POD_TEMPLATE and namespace is not None:
-            level = podsecurity.get_enforced_level(
-                namespace, item["metadata"]["namespace"], self._pod_security
-            )
+            level = podsecurity.get_enforced_level(namespace, item["metadata"]["namespace"])
             violations = podsecurity.find_violations(item["spec"]["template"].get("spec") or {}, level)
             if violations:
                 return [f'would violate PodSecurity "{level}:latest": {", ".join(violations)}']
@@ -104,22 +92,13 @@ class AdmissionChain:
 
     async def _require_active_namespace(self, resource: ApiResource, item: Object) -> Object:
         name = item["metadata"]["namespace"]
-        namespaces = RESOURCES_BY_PATH[("", "v1", "namespaces")]
+        namespaces = get_resource("namespaces")
         recently_deleted = (
             time.monotonic() - self._namespace_deleted_at.get(name, float("-inf")) < _LIVE_LOOKUP_WINDOW_S
         )
-        try:
-            # Prefer the cache, like kube-apiserver, so that a write does not wait for a namespace read.
-            cached_namespace = None if recently_deleted else self.reader.get_cached(namespaces, "", name)
-            namespace = (
-                cached_namespace
-                if cached_namespace is not None
-                else await self.reader.get(namespaces, "", name)
-            )
-        except ApiError as error:
-            if error.code == 404:
-                raise status.not_found("namespaces", "", name) from None
-            raise
+        # Prefer the cache, like kube-apiserver, so that a write does not wait for a namespace read.
+        cached_namespace = None if recently_deleted else self.reader.get_cached(namespaces, "", name)
+        namespace = cached_namespace or await self.reader.get(namespaces, "", name)
         if namespace["metadata"].get("deletionTimestamp"):
             rejection = status.forbidden(
                 resource.plural,
@@ -143,33 +122,24 @@ class AdmissionChain:
         name = pod["spec"]["serviceAccountName"]
         if (pod["metadata"].get("annotations") or {}).get("kubernetes.io/config.mirror"):
             return
-        accounts = RESOURCES_BY_PATH[("", "v1", "serviceaccounts")]
-        try:
-            await self.reader.get(accounts, namespace, name)
-        except ApiError as error:
-            if error.code != 404:
-                raise
+        if await self.reader.find(get_resource("serviceaccounts"), namespace, name) is None:
             message = (
                 f'error looking up service account {namespace}/{name}: serviceaccount "{name}" not found'
             )
-            raise status.forbidden(resource.plural, "", pod["metadata"]["name"], message) from None
+            raise status.forbidden(resource.plural, "", pod["metadata"]["name"], message)
 
     async def _resolve_priority(self, pod: Object) -> None:
         name = pod["spec"].get("priorityClassName")
         if not name:
             return
-        classes = RESOURCES_BY_PATH[("scheduling.k8s.io", "v1", "priorityclasses")]
-        try:
-            priority_class = await self.reader.get(classes, "", name)
-        except ApiError as error:
-            if error.code != 404:
-                raise
+        priority_class = await self.reader.find(get_resource("priorityclasses"), "", name)
+        if priority_class is None:
             message = f"no PriorityClass with name {name} was found"
-            raise status.forbidden("pods", "", pod["metadata"]["name"], message) from None
+            raise status.forbidden("pods", "", pod["metadata"]["name"], message)
         pod["spec"]["priority"] = priority_class["value"]
 
     def _check_pod_security(self, resource: ApiResource, pod: Object, namespace: Object | None) -> None:
-        level = podsecurity.get_enforced_level(namespace, pod["metadata"]["namespace"], self._pod_security)
+        level = podsecurity.get_enforced_level(namespace, pod["metadata"]["namespace"])
         violations = podsecurity.find_violations(pod["spec"], level)
         if violations:
             message = f'violates PodSecurity "{level}:latest": {", ".join(violations)}'
@@ -192,12 +162,8 @@ class AdmissionChain:
                     await self.reader.storage.create(self._build_address_key(address), owner)
                 except KeyExists:
                     if requested:
-                        cause = (
-                            "spec.clusterIPs",
-                            "FieldValueInvalid",
-                            f'Invalid value: ["{requested}"]: failed to allocate IP {requested}: '
-                            "provided IP is already allocated",
-                        )
+                        detail = f"failed to allocate IP {requested}: provided IP is already allocated"
+                        cause = invalid_error("spec.clusterIPs", [requested], detail)
                         raise status.invalid("Service", "", meta.get_name(service), [cause]) from None
                     continue
                 except StorageUnavailable:
@@ -213,8 +179,7 @@ class AdmissionChain:
     async def _assign_default_class(self, claim: Object) -> None:
         if claim["spec"].get("storageClassName") is not None:
             return
-        classes = RESOURCES_BY_PATH[("storage.k8s.io", "v1", "storageclasses")]
-        listing = await self.reader.list(classes, "", lambda item: _is_default(item))
+        listing = await self.reader.list(get_resource("storageclasses"), "", _is_default)
         if listing["items"]:
             newest = max(listing["items"], key=lambda i: i["metadata"]["creationTimestamp"])
             claim["spec"]["storageClassName"] = newest["metadata"]["name"]

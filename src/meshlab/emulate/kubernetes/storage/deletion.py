@@ -2,6 +2,8 @@
 finalizers.
 """
 
+import time
+
 from meshlab.emulate.kubernetes.objects import meta, status
 from meshlab.emulate.kubernetes.objects.resources import ApiResource
 from meshlab.emulate.kubernetes.objects.status import Object
@@ -70,7 +72,7 @@ def mark_for_deletion(
     if not metadata.get("deletionTimestamp") or (
         previous_grace_s is not None and grace_period_s < previous_grace_s
     ):
-        metadata["deletionTimestamp"] = meta.format_time_after(grace_period_s)
+        metadata["deletionTimestamp"] = meta.format_timestamp(time.time() + grace_period_s)
         metadata["deletionGracePeriodSeconds"] = grace_period_s
         if "generation" in metadata:
             metadata["generation"] += 1

@@ -6,7 +6,7 @@ that influence scheduling.
 Source: kubernetes, ``plugin/pkg/admission/noderestriction/admission.go``.
 """
 
-from meshlab.emulate.kubernetes.objects import meta, status
+from meshlab.emulate.kubernetes.objects import meta, selectors, status
 from meshlab.emulate.kubernetes.objects.status import Object
 
 _NODE_USER_PREFIX = "system:node:"
@@ -37,8 +37,8 @@ def check_node_write(user: str, new: Object, old: Object | None = None) -> None:
         raise status.forbidden(
             "nodes", "", meta.get_name(new), f'node "{node}" is not allowed to modify taints'
         )
-    labels = _get_labels(new)
-    old_labels = _get_labels(old) if old is not None else {}
+    labels = selectors.get_labels(new)
+    old_labels = selectors.get_labels(old) if old is not None else {}
     changed_labels = (label for label in labels | old_labels if labels.get(label) != old_labels.get(label))
     if restricted_labels := sorted(label for label in changed_labels if _is_restricted_label(label)):
         message = "is not allowed to modify labels"
@@ -63,10 +63,6 @@ def check_create(user: str, plural: str, new: Object) -> None:
 
 def _get_taints(node: Object) -> list[Object]:
     return (node.get("spec") or {}).get("taints") or []
-
-
-def _get_labels(node: Object) -> dict[str, str]:
-    return node["metadata"].get("labels") or {}
 
 
 def _is_restricted_label(label: str) -> bool:

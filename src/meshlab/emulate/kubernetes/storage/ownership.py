@@ -1,13 +1,28 @@
 """Maintain field ownership (``managedFields``) during updates and server-side apply."""
 
 import json
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
-from meshlab.emulate.kubernetes.objects import fields
+from meshlab.emulate.kubernetes.objects import fields, meta
 from meshlab.emulate.kubernetes.objects.fields import FieldPath, FieldSet, ManagedFieldsEntry
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 
 _LAST_APPLIED_ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
+
+
+@dataclass(frozen=True)
+class WriteOptions:
+    """The options of a write request. ``manager`` is the field manager and ``validation`` the fieldValidation mode."""
+
+    manager: str
+    dry_run: bool = False
+    validation: str = "Warn"
+    subresource: str = ""
+    force: bool = False
+    """Whether a server-side apply takes over fields that other managers own."""
+    apply: bool = False
+    """Whether the write is a server-side apply."""
+    user: str = ""
 
 
 def _format_last_applied(applied: Object) -> str:
@@ -16,14 +31,7 @@ def _format_last_applied(applied: Object) -> str:
 
 
 def update_managed_fields(
-    old: Object | None,
-    new: Object,
-    schema: Object,
-    *,
-    manager: str,
-    api_version: str,
-    subresource: str,
-    now: str,
+    old: Object | None, new: Object, schema: Object, options: WriteOptions
 ) -> list[Object]:
     """Return the ``managedFields`` after a create, update or non-apply patch.
 
@@ -32,6 +40,7 @@ def update_managed_fields(
     Entries submitted in ``new`` replace the stored ones, which is how kubectl migrates from client-side apply.
     A single empty entry clears them all.
     """
+    manager, subresource = options.manager, options.subresource
     old_entries = fields.parse_managed_fields(old) if old is not None else []
     submitted_entries = new.get("metadata", {}).get("managedFields")
     if submitted_entries:
@@ -56,23 +65,14 @@ def update_managed_fields(
         else:
             result.append(replace(entry, fields=entry.fields - changed_paths - removed_paths))
     retained_paths = (manager_entry.fields if manager_entry else frozenset()) - removed_paths
+    owned_paths = retained_paths | changed_paths
     result.append(
-        ManagedFieldsEntry(manager, "Update", subresource, api_version, now, retained_paths | changed_paths)
+        ManagedFieldsEntry(manager, "Update", subresource, new["apiVersion"], meta.now(), owned_paths)
     )
     return fields.to_managed_fields(result)
 
 
-def apply(
-    live: Object | None,
-    applied: Object,
-    schema: Object,
-    *,
-    manager: str,
-    force: bool,
-    api_version: str,
-    subresource: str,
-    now: str,
-) -> Object:
+def apply(live: Object | None, applied: Object, schema: Object, options: WriteOptions) -> Object:
     """Return the object after a server-side apply, with updated ``managedFields``.
 
     Raises
@@ -80,6 +80,8 @@ def apply(
     ApiError
         409 if the apply changes a field that another manager owns and ``force`` is false.
     """
+    manager, subresource = options.manager, options.subresource
+    api_version, now = applied["apiVersion"], meta.now()
     old_entries = fields.parse_managed_fields(live) if live is not None else []
     if live is not None and not old_entries:
         paths = fields.collect_ownable_paths(live, schema)
@@ -95,7 +97,7 @@ def apply(
         for entry in other_entries
         if entry.fields & changed_paths
     ]
-    if conflicts and not force:
+    if conflicts and not options.force:
         raise _build_conflict_error(conflicts)
     merged: Object = fields.merge(live or {}, applied, schema)
     last_paths = frozenset().union(*(entry.fields for entry in manager_entries))

@@ -6,7 +6,7 @@ Kubernetes documentation, "Pod Security Standards"; Talos enforces ``baseline`` 
 ``kube-system``.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from meshlab.emulate.kubernetes.objects.defaults import iter_containers
 from meshlab.emulate.kubernetes.objects.status import Object
@@ -39,10 +39,10 @@ _RESTRICTED_VOLUMES = {
 }
 
 
-def get_enforced_level(namespace: Object | None, name: str, default: str = "baseline") -> str:
-    """Return the level in the namespace's label, or else the default. kube-system defaults to ``privileged``."""
+def get_enforced_level(namespace: Object | None, name: str) -> str:
+    """Return the level in the namespace's label. Talos defaults to baseline, except in kube-system."""
     labels = (namespace or {}).get("metadata", {}).get("labels") or {}
-    return str(labels.get(ENFORCE_LABEL, "privileged" if name == "kube-system" else default))
+    return str(labels.get(ENFORCE_LABEL, "privileged" if name == "kube-system" else "baseline"))
 
 
 def _quote_names(names: Iterable[str]) -> str:
@@ -110,8 +110,7 @@ def _check_restricted(spec: Object) -> list[str]:
     messages = []
     pod_context = spec.get("securityContext") or {}
 
-    def find_offenders(violates: object) -> list[str]:
-        assert callable(violates)
+    def find_offenders(violates: Callable[[Object], bool]) -> list[str]:
         return [c["name"] for c in iter_containers(spec) if violates(c.get("securityContext") or {})]
 
     escalating_containers = find_offenders(lambda c: c.get("allowPrivilegeEscalation") is not False)

@@ -7,7 +7,6 @@ import asyncio
 import base64
 import json
 from collections.abc import Awaitable, Callable
-from typing import Any
 
 from meshlab.emulate.kubernetes.objects import status
 from meshlab.emulate.kubernetes.objects.resources import ApiResource, list_stored_resources
@@ -57,22 +56,28 @@ class RegistryReader:
         ApiError
             404 if it does not exist, 500 if storage is unavailable.
         """
-        entry = await self._get_entry(resource, namespace, name)
-        if entry is None:
-            raise status.not_found(resource.plural, resource.group, name)
+        entry = await self._require_entry(resource, namespace, name)
         return self.to_api_form(resource, decode(entry.value, entry.revision))
+
+    async def find(self, resource: ApiResource, namespace: str, name: str) -> Object | None:
+        """Read an object from storage, or return None if it does not exist."""
+        entry = await self._get_entry(resource, namespace, name)
+        return None if entry is None else self.to_api_form(resource, decode(entry.value, entry.revision))
 
     def get_cached(self, resource: ApiResource, namespace: str, name: str) -> Object | None:
         """Return an object from the watch cache, or None."""
         return self.get_cache(resource).state.get(resource.build_key(namespace, name))
 
     async def _get_entry(self, resource: ApiResource, namespace: str, name: str) -> StoredEntry | None:
-        entry: StoredEntry | None = await self._call_storage(
-            self.storage.get(resource.build_key(namespace, name))
-        )
+        return await self._call_storage(self.storage.get(resource.build_key(namespace, name)))
+
+    async def _require_entry(self, resource: ApiResource, namespace: str, name: str) -> StoredEntry:
+        entry = await self._get_entry(resource, namespace, name)
+        if entry is None:
+            raise status.not_found(resource.plural, resource.group, name)
         return entry
 
-    async def _call_storage(self, call: Awaitable[Any]) -> Any:
+    async def _call_storage[T](self, call: Awaitable[T]) -> T:
         """Await a storage call and convert its errors to API errors."""
         try:
             return await call

@@ -5,14 +5,15 @@ It creates, updates, applies and deletes objects with the semantics of kube-apis
 
 import copy
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
 
 from meshlab.emulate.kubernetes.objects import defaults, meta, schemas, status, validation
 from meshlab.emulate.kubernetes.objects.resources import ApiResource
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.storage import deletion, noderestriction, ownership
 from meshlab.emulate.kubernetes.storage.admission import AdmissionChain
+from meshlab.emulate.kubernetes.storage.ownership import WriteOptions
 from meshlab.emulate.kubernetes.storage.reader import RegistryReader
 from meshlab.emulate.kubernetes.storage.store import (
     KeyChanged,
@@ -25,22 +26,6 @@ EVENT_TTL_S = 3600
 """The default of kube-apiserver's ``--event-ttl``."""
 
 Warnings = list[str]
-_KINDS_WITH_WRITABLE_STATUS = {"Event", "Endpoints", "Lease"}
-
-
-@dataclass(frozen=True)
-class WriteOptions:
-    """The options of a write request. ``manager`` is the field manager and ``validation`` the fieldValidation mode."""
-
-    manager: str
-    dry_run: bool = False
-    validation: str = "Warn"
-    subresource: str = ""
-    force: bool = False
-    """Whether a server-side apply takes over fields that other managers own."""
-    apply: bool = False
-    """Whether the write is a server-side apply."""
-    user: str = ""
 
 
 @dataclass
@@ -55,10 +40,9 @@ class WriteResult:
 class ObjectRegistry(RegistryReader):
     """Read and write access to the objects of one API server."""
 
-    def __init__(self, storage: KeyValueStorage, admission: AdmissionChain) -> None:
+    def __init__(self, storage: KeyValueStorage, service_network: str) -> None:
         super().__init__(storage)
-        self._admission = admission
-        admission.bind(self)
+        self._admission = AdmissionChain(self, service_network)
 
     async def create(
         self, resource: ApiResource, namespace: str, body: Object, write_options: WriteOptions
@@ -79,7 +63,7 @@ class ObjectRegistry(RegistryReader):
             metadata["name"] = name_prefix + meta.generate_suffix()
         for field in ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds"):
             metadata.pop(field, None)
-        if resource.has_subresource("status") and resource.kind not in _KINDS_WITH_WRITABLE_STATUS:
+        if resource.has_subresource("status"):
             item.pop("status", None)
         schema = self._get_schema(resource)
         defaults.apply_defaults(resource.kind, item, schema)
@@ -95,15 +79,7 @@ class ObjectRegistry(RegistryReader):
         warnings += await self._admission.admit_create(resource, item, dry_run=write_options.dry_run)
         self._validate(resource, item, None)
         if not write_options.apply:
-            metadata["managedFields"] = ownership.update_managed_fields(
-                None,
-                item,
-                schema,
-                manager=write_options.manager,
-                api_version=resource.api_version,
-                subresource=write_options.subresource,
-                now=meta.now(),
-            )
+            metadata["managedFields"] = ownership.update_managed_fields(None, item, schema, write_options)
         if write_options.dry_run:
             if await self._get_entry(resource, namespace, metadata["name"]) is not None:
                 raise status.already_exists(resource.plural, resource.group, metadata["name"])
@@ -174,7 +150,6 @@ class ObjectRegistry(RegistryReader):
         mutate: Callable[[Object], Object],
         write_options: WriteOptions,
         *,
-        expected: str = "",
         retry: bool = True,
     ) -> WriteResult:
         """Read, modify and write an object, retrying after a concurrent write.
@@ -183,8 +158,6 @@ class ObjectRegistry(RegistryReader):
         ----------
         mutate
             Returns the new object, given a copy of the live one that it may modify.
-        expected
-            The resourceVersion that the object must have. A mismatch is a conflict.
 
         Raises
         ------
@@ -192,12 +165,10 @@ class ObjectRegistry(RegistryReader):
             400, 403, 404, 409, 422 or 500, as the real server does.
         """
         while True:
-            entry = await self._get_entry(resource, namespace, name)
-            if entry is None:
-                raise status.not_found(resource.plural, resource.group, name)
+            entry = await self._require_entry(resource, namespace, name)
             old = decode(entry.value, entry.revision)
             body = mutate(copy.deepcopy(old))
-            expected_version = expected or body.get("metadata", {}).get("resourceVersion", "")
+            expected_version = body.get("metadata", {}).get("resourceVersion", "")
             if expected_version and expected_version != str(entry.revision) and not write_options.apply:
                 raise status.conflict(resource.plural, resource.group, name)
             new, warnings = await self._prepare_update(resource, namespace, old, body, write_options)
@@ -216,11 +187,25 @@ class ObjectRegistry(RegistryReader):
                         )
                     )
             except KeyChanged:
-                if expected or not retry:
+                if not retry:
                     raise status.conflict(resource.plural, resource.group, name) from None
                 continue
             new["metadata"]["resourceVersion"] = str(revision)
             return WriteResult(self.to_api_form(resource, new), False, warnings)
+
+    async def update_unchecked(
+        self, resource: ApiResource, namespace: str, name: str, mutate: Callable[[Object], Object]
+    ) -> Object:
+        """Modify a stored object without validation or admission, retrying on conflict. For the server's own use."""
+        while True:
+            entry = await self._require_entry(resource, namespace, name)
+            item = mutate(decode(entry.value, entry.revision))
+            with suppress(KeyChanged):
+                revision = await self._call_storage(
+                    self.storage.update(entry.key, encode(item), entry.revision)
+                )
+                item["metadata"]["resourceVersion"] = str(revision)
+                return item
 
     async def _prepare_update(
         self, resource: ApiResource, namespace: str, old: Object, body: Object, write_options: WriteOptions
@@ -270,7 +255,7 @@ class ObjectRegistry(RegistryReader):
                     "labels": body["metadata"].get("labels") or old_metadata.get("labels", {}),
                     "annotations": body["metadata"].get("annotations") or old_metadata.get("annotations", {}),
                 }
-        elif resource.has_subresource("status") and resource.kind not in _KINDS_WITH_WRITABLE_STATUS:
+        elif resource.has_subresource("status"):
             if "status" in old:
                 new["status"] = copy.deepcopy(old["status"])
             else:
@@ -282,19 +267,12 @@ class ObjectRegistry(RegistryReader):
             defaults.apply_defaults(resource.kind, new, schema)
             _preserve_server_set_fields(resource, old, new)
             self._admission.admit_update(resource, new, old)
-            if _has_generation(new) and _get_spec(new) != _get_spec(old):
+            if _has_generation(new) and new["spec"] != old.get("spec"):
                 metadata["generation"] = old_metadata.get("generation", 0) + 1
             self._validate(resource, new, old)
         if not write_options.apply:
-            metadata["managedFields"] = ownership.update_managed_fields(
-                old,
-                {**new, "metadata": {**metadata, "managedFields": submitted_fields}},
-                schema,
-                manager=write_options.manager,
-                api_version=resource.api_version,
-                subresource=write_options.subresource,
-                now=meta.now(),
-            )
+            submitted = {**new, "metadata": {**metadata, "managedFields": submitted_fields}}
+            metadata["managedFields"] = ownership.update_managed_fields(old, submitted, schema, write_options)
         return new, warnings
 
     async def apply(
@@ -317,16 +295,7 @@ class ObjectRegistry(RegistryReader):
             )
 
         def merge_into(live: Object | None) -> Object:
-            return ownership.apply(
-                live,
-                declared,
-                schema,
-                manager=write_options.manager,
-                force=write_options.force,
-                api_version=resource.api_version,
-                subresource=write_options.subresource,
-                now=meta.now(),
-            )
+            return ownership.apply(live, declared, schema, write_options)
 
         while True:
             try:
@@ -359,9 +328,7 @@ class ObjectRegistry(RegistryReader):
         """
         self._admission.record_deletion(resource, name)
         while True:
-            entry = await self._get_entry(resource, namespace, name)
-            if entry is None:
-                raise status.not_found(resource.plural, resource.group, name)
+            entry = await self._require_entry(resource, namespace, name)
             item = decode(entry.value, entry.revision)
             deletion.check_preconditions(resource, item, options.get("preconditions") or {})
             grace_period_s = deletion.get_grace_period_s(resource, item, options)
@@ -392,10 +359,6 @@ def _has_generation(item: Object) -> bool:
         "PersistentVolumeClaim",
         "Lease",
     )
-
-
-def _get_spec(item: Object) -> Any:
-    return item.get("spec")
 
 
 def _get_ttl_s(resource: ApiResource) -> int:

@@ -50,11 +50,8 @@ class WatchCacheEvent:
     revision: int
 
 
-class Subscription:
-    """One watcher's event queue. A None entry means that the cache was reset."""
-
-    def __init__(self) -> None:
-        self.queue: asyncio.Queue[WatchCacheEvent | None] = asyncio.Queue()
+Subscription = asyncio.Queue[WatchCacheEvent | None]
+"""One watcher's events. None means that the cache was reset."""
 
 
 class WatchCache:
@@ -80,7 +77,7 @@ class WatchCache:
         """Close all subscriptions after missed changes. The cache is not ready until the next :meth:`load`."""
         self._ready.clear()
         for subscription in self._subscriptions:
-            subscription.queue.put_nowait(None)
+            subscription.put_nowait(None)
         self._subscriptions.clear()
 
     def apply_change(self, change: StorageChange) -> None:
@@ -106,7 +103,7 @@ class WatchCache:
             self._oldest_revision = self._history[0].revision
         self._history.append(event)
         for subscription in self._subscriptions:
-            subscription.queue.put_nowait(event)
+            subscription.put_nowait(event)
 
     async def wait_ready(self, timeout_s: float) -> None:
         """Wait until the cache is loaded.
@@ -143,7 +140,7 @@ class WatchCache:
                 raise expired(f"too old resource version: {since} ({self._oldest_revision})")
             for event in self._history:
                 if event.revision > since:
-                    subscription.queue.put_nowait(event)
+                    subscription.put_nowait(event)
         self._subscriptions.add(subscription)
         try:
             yield initial_items, subscription

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from meshlab.emulate.kubernetes.server.apiserver import ServingTls
 from meshlab.emulate.kubernetes.server.credentials import ClientKeyPair, create_client_context
+from meshlab.emulate.kubernetes.server.identity import TOKEN_ISSUER
 from meshlab.emulate.kubernetes.upstream.egress import EgressProxy
 from meshlab.emulate.kubernetes.upstream.static_pod import StaticPod
 from meshlab.emulate.network.addresses import loopback
@@ -64,7 +65,6 @@ class ApiServerProcess:
         port: int = 0,
         advertise: str = "",
         service_network: str = "10.96.0.0/12",
-        issuer: str = "https://kubernetes.default.svc.cluster.local",
         front_proxy_ca: bytes = b"",
     ) -> None:
         self.port = port
@@ -73,7 +73,6 @@ class ApiServerProcess:
         self._pod = pod
         self._advertise = advertise
         self._service_network = service_network
-        self._issuer = issuer
         self._front_proxy_ca = front_proxy_ca
         self._egress = EgressProxy(tls, loopback(advertise)) if advertise else None
 
@@ -102,7 +101,7 @@ class ApiServerProcess:
             f"--client-ca-file={write_file('clients.crt', tls.client_ca)}",
             f"--service-account-key-file={write_file('accounts.pub', self._derive_public_key())}",
             f"--service-account-signing-key-file={write_file('accounts.key', tls.service_account_key)}",
-            f"--service-account-issuer={self._issuer}",
+            f"--service-account-issuer={TOKEN_ISSUER}",
             f"--service-cluster-ip-range={self._service_network}",
             "--anonymous-auth=false",
             "--authorization-mode=Node,RBAC",

@@ -1,4 +1,4 @@
-"""Proxy WebSocket connections, which the emulated API server and Omni need for ``kubectl exec`` and port forwarding."""
+"""Relay the HTTP responses and WebSockets of a backend, for the proxies of the emulated API server and Omni."""
 
 from __future__ import annotations
 
@@ -12,6 +12,18 @@ if TYPE_CHECKING:
 
     import aiohttp
     from aiohttp import web
+
+
+async def relay_response(
+    request: web.Request, upstream: aiohttp.ClientResponse, headers: Mapping[str, str]
+) -> web.StreamResponse:
+    """Stream a backend's status and body to the caller."""
+    response = web.StreamResponse(status=upstream.status, headers=headers)
+    await response.prepare(request)
+    async for chunk in upstream.content.iter_any():
+        await response.write(chunk)
+    await response.write_eof()
+    return response
 
 
 def is_websocket_request(request: web.Request) -> bool:
