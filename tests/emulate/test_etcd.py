@@ -13,21 +13,11 @@ import aiohttp
 import pytest
 
 from fakes.certificates import FileCA
-from meshlab.emulate.etcd.client import (
-    Compacted,
-    Compare,
-    EtcdClient,
-    EtcdError,
-    EtcdUnavailable,
-    Op,
-    RangeResult,
-    WatchBatch,
-    prefix_end,
-)
+from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.etcd.member import METRICS_PORT, EtcdMember, TlsFiles
-from meshlab.emulate.etcd.wire import Alarm
+from meshlab.emulate.etcd.wire import Alarm, Compacted, EtcdError, EtcdUnavailable, KeyValue, prefix_end
 from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage
-from meshlab.emulate.network.fabric import Fabric, LinkPolicy
+from meshlab.emulate.network.emulated_network import EmulatedNetwork, LinkPolicy
 from meshlab.emulate.processes.processes import ProcessTable, find_orphans
 from support.addresses import network
 from support.clock import WAIT_TIMEOUT_S, until
@@ -41,8 +31,8 @@ class EtcdLab:
 
     def __init__(self, directory: Path, stack: AsyncExitStack) -> None:
         ca = FileCA(directory)
-        self.fabric = Fabric(MACHINES)
-        self.processes = ProcessTable(directory / "state", self.fabric)
+        self.network = EmulatedNetwork(MACHINES)
+        self.processes = ProcessTable(directory / "state", self.network)
         self.members: dict[str, EtcdMember] = {}
         self.tls: dict[str, TlsFiles] = {}
         self._clients: dict[str, EtcdClient] = {}
@@ -56,14 +46,18 @@ class EtcdLab:
                 client_tls=tls,
                 peer_tls=tls,
                 processes=self.processes,
-                fabric=self.fabric,
+                network=self.network,
             )
 
     async def start(self, *names: str) -> None:
         urls = {name: self.members[name].peer_url for name in names}
         for name in names:
             await self.members[name].start(urls)
-        await asyncio.gather(*(self.members[name].wait_healthy(WAIT_TIMEOUT_S) for name in names))
+        await asyncio.gather(*(self.wait_healthy(name) for name in names))
+
+    async def wait_healthy(self, name: str) -> None:
+        client = await self.client(name)
+        await retry_until_available(lambda: client.range(b"health"))
 
     async def client(self, name: str) -> EtcdClient:
         if name not in self._clients:
@@ -72,7 +66,7 @@ class EtcdLab:
         return self._clients[name]
 
     def list_peer_links(self) -> set[tuple[str, str]]:
-        return {(flow.source, flow.target) for flow in self.fabric.flows() if flow.port == 2380}
+        return {(flow.source, flow.target) for flow in self.network.connections if flow.port == 2380}
 
     async def wait_for_leader(self, *names: str, after: int = 0) -> tuple[str, int]:
         """Wait until the named members agree on a leader among themselves, in a term above `after`.
@@ -98,7 +92,7 @@ async def open_etcd_lab(directory: Path) -> AsyncIterator[EtcdLab]:
         finally:
             await stack.aclose()
             await lab.processes.close(grace_s=0)
-            await lab.fabric.close()
+            await lab.network.close()
     assert find_orphans(directory / "state") == []
 
 
@@ -133,7 +127,6 @@ def test_single_member_serves_api_server_calls(tmp_path: Path) -> None:
     async def scenario(lab: EtcdLab) -> None:
         await lab.start("m1")
         etcd = await lab.client("m1")
-        assert await etcd.health()
 
         created = await etcd.put(b"/pods/a", b"\x00\xff")
         await etcd.put(b"/pods/b", b"2")
@@ -141,36 +134,30 @@ def test_single_member_serves_api_server_calls(tmp_path: Path) -> None:
         both = await etcd.range(b"/pods/", prefix_end(b"/pods/"))
         assert [(kv.key, kv.value) for kv in both.kvs] == [(b"/pods/a", b"\x00\xff"), (b"/pods/b", b"2")]
         first = await etcd.range(b"/pods/", prefix_end(b"/pods/"), limit=1)
-        assert (len(first.kvs), first.more, first.count) == (1, True, 2)
-        count_result = await etcd.range(b"/pods/", prefix_end(b"/pods/"), count_only=True)
-        assert (count_result.kvs, count_result.count) == ([], 2)
-        keys = await etcd.range(b"/pods/a", keys_only=True)
-        assert [(kv.key, kv.value, kv.mod_revision) for kv in keys.kvs] == [(b"/pods/a", b"", created)]
+        assert (len(first.kvs), first.count) == (1, 2)
 
-        unchanged = Compare(b"/pods/a", "MOD", "EQUAL", created)
-        swap = await etcd.txn([unchanged], [Op.put(b"/pods/a", b"new")], [Op.get(b"/pods/a")])
-        assert swap.succeeded
-        late = await etcd.txn([unchanged], [Op.put(b"/pods/a", b"late")], [Op.get(b"/pods/a")])
-        assert not late.succeeded
-        assert isinstance(late.responses[0], RangeResult)
-        assert late.responses[0].kvs[0].value == b"new"
-        absent = Compare(b"/pods/c", "CREATE", "EQUAL", 0)
-        assert (await etcd.txn([absent], [Op.put(b"/pods/c", b"")])).succeeded
+        swapped = await etcd.compare_and_swap(b"/pods/a", created, b"new")
+        assert await etcd.compare_and_swap(b"/pods/a", created, b"late") is None
+        assert (await etcd.range(b"/pods/a")).kvs == [KeyValue(b"/pods/a", b"new", swapped)]
+        assert await etcd.compare_and_swap(b"/pods/a", 0, b"again") is None
+        assert await etcd.compare_and_swap(b"/pods/c", 0, b"")
         historical = await etcd.range(b"/pods/a", revision=created)
         assert historical.kvs[0].value == b"\x00\xff"
 
         assert (await etcd.delete(b"/pods/", prefix_end(b"/pods/")))[0] == 3
         lease = await etcd.lease_grant(60)
-        await etcd.put(b"/events/a", b"", lease=lease)
-        assert [kv.lease for kv in (await etcd.range(b"/events/a")).kvs] == [lease]
+        event = await etcd.compare_and_swap(b"/events/a", 0, b"", lease=lease)
+        assert event and await etcd.compare_and_swap(b"/events/a", event, None)
+        assert (await etcd.range(b"/events/a")).kvs == []
+        with pytest.raises(EtcdError, match="lease not found"):
+            await etcd.compare_and_swap(b"/events/a", 0, b"", lease=lease + 1)
 
         await etcd.compact((await etcd.range(b"/")).revision)
         with pytest.raises(Compacted):
             await etcd.range(b"/pods/a", revision=created)
-        with pytest.raises(Compacted) as compacted:
+        with pytest.raises(Compacted):
             async for _ in etcd.watch(b"/", start_revision=created):
                 pass
-        assert compacted.value.revision > created
         with pytest.raises(EtcdError, match="key is not provided"):
             await etcd.put(b"", b"")
         await etcd.defragment()
@@ -190,26 +177,20 @@ def test_single_member_serves_api_server_calls(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-def test_watch_delivers_changes_and_progress(tmp_path: Path) -> None:
+def test_watch_delivers_changes(tmp_path: Path) -> None:
     async def scenario(lab: EtcdLab) -> None:
-        lab.members["m1"].progress_interval = "200ms"
         await lab.start("m1")
         etcd = await lab.client("m1")
         revision = await etcd.put(b"/a/1", b"one")
         await etcd.put(b"/b/1", b"elsewhere")
         await etcd.put(b"/a/1", b"two")
         await etcd.delete(b"/a/1")
-        batches: list[WatchBatch] = []
-        async for batch in etcd.watch(b"/a/", prefix_end(b"/a/"), start_revision=revision + 1, progress=True):
-            batches.append(batch)
-            if not batch.events:
+        changes: list[KeyValue] = []
+        async for batch in etcd.watch(b"/a/", revision + 1):
+            changes += batch
+            if len(changes) == 2:
                 break
-        events = [event for batch in batches for event in batch.events]
-        assert [(e.type, e.kv.value, e.prev_kv.value if e.prev_kv else None) for e in events] == [
-            ("PUT", b"two", b"one"),
-            ("DELETE", b"", b"two"),
-        ]
-        assert batches[-1].revision >= events[-1].kv.mod_revision
+        assert changes == [KeyValue(b"/a/1", b"two", revision + 2), KeyValue(b"/a/1", None, revision + 3)]
 
     run(tmp_path, scenario)
 
@@ -265,7 +246,7 @@ def test_hiding_metrics_does_not_affect_health(tmp_path: Path) -> None:
             await member.set_metrics_exposed(False)
             with pytest.raises(aiohttp.ClientConnectionError):
                 await metrics()
-            await member.wait_healthy(WAIT_TIMEOUT_S)
+            await lab.wait_healthy("m1")
             await member.set_metrics_exposed(True)
             assert "\netcd_server_has_leader 1" in await metrics()
 
@@ -278,7 +259,6 @@ def test_storage_health_ignores_quota_but_needs_quorum(tmp_path: Path) -> None:
         etcd = await lab.client("m1")
         storage, full = EtcdStorage(etcd), Alarm((await etcd.status()).member_id, "NOSPACE")
         await retry_until_available(lambda: etcd.arm(full))
-        assert not await etcd.health()
         loop = asyncio.get_running_loop()
         await asyncio.to_thread(
             until,
@@ -299,7 +279,7 @@ def test_leader_power_loss_triggers_election(tmp_path: Path) -> None:
         while not set(permutations(lab.members, 2)) <= lab.list_peer_links():  # noqa: ASYNC110 - there is no event
             await asyncio.sleep(0.02)
         leader, term = await lab.wait_for_leader("m1", "m2", "m3")
-        lab.fabric.power(leader, False)
+        lab.network.power(leader, False)
         await lab.members[leader].kill()
         others = [name for name in lab.members if name != leader]
         await lab.wait_for_leader(*others, after=term)
@@ -307,9 +287,9 @@ def test_leader_power_loss_triggers_election(tmp_path: Path) -> None:
         await retry_until_available(lambda: survivors[1].put(b"/after", b"x"))
         assert len((await retry_until_available(lambda: survivors[1].range(b"/", prefix_end(b"/")))).kvs) == 2
 
-        lab.fabric.power(leader, True)
+        lab.network.power(leader, True)
         await lab.members[leader].start({name: m.peer_url for name, m in lab.members.items()})
-        await lab.members[leader].wait_healthy(WAIT_TIMEOUT_S)
+        await lab.wait_healthy(leader)
         returned = await lab.client(leader)
         assert (await retry_until_available(lambda: returned.range(b"/after"))).count == 1
 
@@ -324,19 +304,19 @@ def test_one_way_partition_deposes_leader(tmp_path: Path) -> None:
         leader, term = await lab.wait_for_leader("m1", "m2", "m3")
         others = [name for name in lab.members if name != leader]
         for other in others:
-            lab.fabric.set_link(other, leader, CUT)  # The leader can send, but not receive.
+            lab.network.set_link(other, leader, CUT)  # The leader can send, but not receive.
         await lab.wait_for_leader(*others, after=term)
         other = await lab.client(others[0])
         await retry_until_available(lambda: other.put(b"/without", b"x"))
         etcd = await lab.client(leader)
         for other in others:
-            lab.fabric.set_link(other, leader, LinkPolicy())
+            lab.network.set_link(other, leader, LinkPolicy())
         assert (await retry_until_available(lambda: etcd.range(b"/without"))).count == 1
 
     run(tmp_path, scenario)
 
 
-def test_quorum_loss_blocks_writes_but_not_stale_reads(tmp_path: Path) -> None:
+def test_quorum_loss_blocks_writes(tmp_path: Path) -> None:
     async def scenario(lab: EtcdLab) -> None:
         await lab.start("m1", "m2", "m3")
         etcd = await lab.client("m1")
@@ -345,8 +325,6 @@ def test_quorum_loss_blocks_writes_but_not_stale_reads(tmp_path: Path) -> None:
         await lab.members["m3"].kill()
         with pytest.raises(EtcdUnavailable):
             await etcd.put(b"/a", b"y")
-        assert (await etcd.range(b"/a", serializable=True)).kvs[0].value == b"x"
-        assert not await etcd.health()
 
     run(tmp_path, scenario)
 
@@ -360,8 +338,8 @@ def test_link_delay_increases_commit_latency(tmp_path: Path) -> None:
         etcd = await lab.client(leader)
         assert await measure_fastest_put_s(etcd, 0.05) < 0.05
         for other in lab.members.keys() - {leader}:
-            lab.fabric.set_link(leader, other, LinkPolicy(delay_s=0.025))
-            lab.fabric.set_link(other, leader, LinkPolicy(delay_s=0.025))
+            lab.network.set_link(leader, other, LinkPolicy(delay_s=0.025))
+            lab.network.set_link(other, leader, LinkPolicy(delay_s=0.025))
         assert await measure_fastest_put_s(etcd, 0.25) >= 0.05
 
     run(tmp_path, scenario)
@@ -371,26 +349,13 @@ def test_partitioned_client_times_out(tmp_path: Path) -> None:
     async def scenario(lab: EtcdLab) -> None:
         await lab.start("m1")
         member = lab.members["m1"]
-        lab.fabric.set_link("m2", "m1", CUT)
+        lab.network.set_link("m2", "m1", CUT)
         tls = lab.tls["m2"].client_context()
         async with EtcdClient(member.client_url, tls, lab.members["m2"].host, timeout_s=0.5) as client:
             start = time.monotonic()
             with pytest.raises(EtcdUnavailable):
                 await client.put(b"/a", b"x")
             assert time.monotonic() - start > 0.4
-
-    run(tmp_path, scenario)
-
-
-def test_partitioned_watch_hits_idle_timeout(tmp_path: Path) -> None:
-    async def scenario(lab: EtcdLab) -> None:
-        lab.members["m1"].progress_interval = "100ms"
-        await lab.start("m1")
-        tls = lab.tls["m2"].client_context()
-        async with EtcdClient(lab.members["m1"].client_url, tls, lab.members["m2"].host) as client:
-            with pytest.raises(EtcdUnavailable, match="sent no data"):
-                async for _ in client.watch(b"/a", progress=True, idle_s=1.0):
-                    lab.fabric.set_link("m1", "m2", CUT)
 
     run(tmp_path, scenario)
 
@@ -408,17 +373,6 @@ def test_client_certificate_is_required(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-def test_startup_failure_raises(tmp_path: Path) -> None:
-    async def scenario(lab: EtcdLab) -> None:
-        member = lab.members["m1"]
-        lab.tls["m1"].cert.write_text("not a certificate")
-        await member.start({"m1": member.peer_url})
-        with pytest.raises((EtcdUnavailable, OSError)):
-            await member.wait_healthy(WAIT_TIMEOUT_S)
-
-    run(tmp_path, scenario)
-
-
 def test_data_survives_restart_but_not_wipe(tmp_path: Path) -> None:
     async def scenario(lab: EtcdLab) -> None:
         member = lab.members["m1"]
@@ -431,6 +385,6 @@ def test_data_survives_restart_but_not_wipe(tmp_path: Path) -> None:
         assert (await (await lab.client("m1")).range(b"/a")).count == 1
         await member.stop()
         member.wipe()
-        assert not member.has_data
+        assert not member.data_dir.exists()
 
     run(tmp_path, scenario)

@@ -12,7 +12,7 @@ import pytest
 from fakes.talos_site import until
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.faults.injector import ClusterFaultInjector
-from meshlab.emulate.network.fabric import LinkPolicy
+from meshlab.emulate.network.emulated_network import LinkPolicy
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.talos.hardware import DiskSpec, Hardware
 from meshlab.emulate.talos.status_resources import publish_disks
@@ -31,7 +31,7 @@ def build_fake_cluster(folder: Path) -> SimpleNamespace:
         hooks=SimpleNamespace(api_servers=lambda: ("master-1",), api_server="stand-in"),
         site=SimpleNamespace(machines={}),
         base_policy=lambda a, b: LinkPolicy(),
-        fabric=SimpleNamespace(link=lambda a, b: LinkPolicy()),
+        network=SimpleNamespace(link=lambda a, b: LinkPolicy()),
     )
 
 

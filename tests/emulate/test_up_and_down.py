@@ -109,7 +109,7 @@ def test_private_instance_is_unreachable_without_vpn(tmp_path: Path) -> None:
                 assert caught.value.silent
         finally:
             await cluster.site.machines["rack-1"].power_off()
-            await cluster.fabric.close()
+            await cluster.network.close()
 
     asyncio.run(scenario())
 

@@ -210,7 +210,7 @@ class KubeLab:
 
     async def _etcd_healthy(self, url: str) -> bool:
         async with EtcdClient(url, timeout_s=5.0) as client:
-            return await client.health()
+            return await client.can_read(b"health")
 
     def kill_etcd(self) -> None:
         assert self._etcd is not None

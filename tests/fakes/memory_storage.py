@@ -62,12 +62,9 @@ class MemoryStorage:
     async def _write(self, key: str, value: bytes | None) -> int:
         async with self._changed:
             self.revision += 1
-            previous = self._entries.pop(key, None)
             if value is not None:
                 self._entries[key] = StoredEntry(key, value, self.revision)
-            self._history.append(
-                StorageChange(key, value, previous.value if previous else None, self.revision)
-            )
+            self._history.append(StorageChange(key, value, self.revision))
             self._changed.notify_all()
             return self.revision
 

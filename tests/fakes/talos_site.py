@@ -18,7 +18,7 @@ from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.etcd.member import EtcdMember
 from meshlab.emulate.kubespan.discovery import DiscoveryService
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.fabric import Fabric
+from meshlab.emulate.network.emulated_network import EmulatedNetwork
 from meshlab.emulate.pods.pods import LocalPodRuntime
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.talos import pki as machine_pki
@@ -325,13 +325,13 @@ async def start_talos_site(
 @contextlib.asynccontextmanager
 async def with_kubernetes(site: TalosTestSite, addresses: Mapping[str, str]) -> AsyncIterator[ClusterHooks]:
     """Make the site's machines run etcd, API servers, kubelets and pods, as in the full emulator."""
-    fabric = Fabric(addresses)
-    processes = ProcessTable(site.directory / "processes", fabric)
-    pods = LocalPodRuntime(fabric, processes, site.directory / "pods", addresses)
-    hooks = ClusterHooks(fabric, processes, pods)
+    links = EmulatedNetwork(addresses)
+    processes = ProcessTable(site.directory / "processes", links)
+    pods = LocalPodRuntime(links, processes, site.directory / "pods", addresses)
+    hooks = ClusterHooks(links, processes, pods)
     hooks.site = site.site
     site.site.hooks = hooks
-    site.site.exposure = fabric
+    site.site.exposure = links
     try:
         yield hooks
         for machine in site.site.machines.values():
@@ -339,7 +339,7 @@ async def with_kubernetes(site: TalosTestSite, addresses: Mapping[str, str]) -> 
     finally:
         await pods.close()
         await processes.close()
-        await fabric.close()
+        await links.close()
 
 
 async def until(condition: Callable[[], Any], description: str, deadline_s: float = WAIT_TIMEOUT_S) -> Any:

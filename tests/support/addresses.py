@@ -35,7 +35,7 @@ def _reserve_range() -> int:
 def network(number: int) -> str:
     """Return the first two octets of one of this process's ten networks.
 
-    They are assigned as follows: 0 fabric, etcd, pods, Vault and chains (one third octet each); 1 machines; 2
+    They are assigned as follows: 0 network, etcd, pods, Vault and chains (one third octet each); 1 machines; 2
     log collection; 3 Kubernetes; 4 the Kubernetes client; 5 emulator lifecycle; 6 to 8 end-to-end tests; 9 SSH
     bastion.
     """

@@ -1,7 +1,7 @@
 """Assemble the emulated environment of a cluster spec.
 
 It consists of an empty AWS account, the bare-metal Talos machines, Omni (Sidero's cluster manager) and the
-Talos discovery service. They communicate over the fabric, an emulated network on this host's loopback
+Talos discovery service. They communicate over an emulated network on this host's loopback
 addresses.
 """
 
@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import hashlib
 import math
+import shutil
 import uuid
 from collections.abc import Callable
 from dataclasses import replace
@@ -25,7 +26,7 @@ from meshlab.emulate.kubernetes.system_manifests import build_cni_placeholder
 from meshlab.emulate.kubespan.discovery import DiscoveryService
 from meshlab.emulate.network.addresses import PRIVATE_RANGES, find_private_range, loopback
 from meshlab.emulate.network.api_faults import ApiFaultInjector
-from meshlab.emulate.network.fabric import Fabric, LinkPolicy
+from meshlab.emulate.network.emulated_network import EmulatedNetwork, LinkPolicy
 from meshlab.emulate.network.sources import can_identify_users
 from meshlab.emulate.omni.joining import join
 from meshlab.emulate.omni.service import Omni
@@ -96,18 +97,18 @@ class EmulatedCluster:
         requirements.check(topology)
         addresses = {m.name: m.address for m in topology.machines}
         self.private = private
-        self.fabric = Fabric(addresses)
-        self.processes = ProcessTable(state, self.fabric)
+        self.network = EmulatedNetwork(addresses)
+        self.processes = ProcessTable(state, self.network)
         self.pods = LocalPodRuntime(
-            self.fabric,
+            self.network,
             self.processes,
             state,
             addresses,
-            network=topology.networks.pods,
+            pod_network=topology.networks.pods,
             cloud=self._build_aws_environment,
         )
         self.hooks = ClusterHooks(
-            self.fabric,
+            self.network,
             self.processes,
             self.pods,
             service_network=topology.networks.services,
@@ -119,7 +120,7 @@ class EmulatedCluster:
             hooks=self.hooks,
             discovery=self.discovery,
             timings=self.timings,
-            exposure=self.fabric,
+            exposure=self.network,
             reachable_by=self.is_reachable,
             on_shutdown=self._on_machine_shutdown,
             join=join,
@@ -195,7 +196,9 @@ class EmulatedCluster:
         for source in self.topology.machines:
             for target in self.topology.machines:
                 if source.name != target.name:
-                    self.fabric.set_link(source.name, target.name, self.base_policy(source.name, target.name))
+                    self.network.set_link(
+                        source.name, target.name, self.base_policy(source.name, target.name)
+                    )
 
     def base_policy(self, source: str, target: str) -> LinkPolicy:
         """Return a link's fault-free policy: the spec's median latency, jitter and loss.
@@ -212,9 +215,9 @@ class EmulatedCluster:
     def is_reachable(self, source: str, target: str) -> bool:
         """Return whether the underlay currently carries packets from `source` to `target`."""
         return (
-            self.fabric.powered(source)
-            and self.fabric.powered(target)
-            and not self.fabric.link(source, target).cut
+            self.network.powered(source)
+            and self.network.powered(target)
+            and not self.network.link(source, target).cut
         )
 
     def _create_machine(self, machine_spec: MachineSpec, instance: EmulatedInstance | None = None) -> Machine:
@@ -254,7 +257,7 @@ class EmulatedCluster:
         machine.hardware = replace(
             machine.hardware, external_address=instance.public_ip, external_known_at_boot=True
         )
-        self.fabric.power(machine_spec.name, True)
+        self.network.power(machine_spec.name, True)
         self._expose(machine_spec, instance)
         await machine.power_on()
 
@@ -274,7 +277,7 @@ class EmulatedCluster:
                 if instance.public_ip
                 else None
             )
-            self.fabric.restrict_to_public_address(machine_spec.name, public_address=public_address)
+            self.network.restrict_to_public_address(machine_spec.name, public_address=public_address)
 
     def _on_machine_shutdown(self, machine: MachineProtocol) -> None:
         """Stop an instance that shuts itself down, following `InstanceInitiatedShutdownBehavior`."""
@@ -289,7 +292,7 @@ class EmulatedCluster:
         machine_spec = await self._power_off_instance(instance)
         if machine_spec is not None:
             self.site.machines.pop(machine_spec.name, None)
-            _remove_directory(self.state / "machines" / machine_spec.name)
+            shutil.rmtree(self.state / "machines" / machine_spec.name, ignore_errors=True)
 
     async def _power_off_instance(self, instance: EmulatedInstance) -> MachineSpec | None:
         machine_spec = self._find_machine_spec(instance)
@@ -303,7 +306,7 @@ class EmulatedCluster:
     async def _on_instance_rebooted(self, instance: EmulatedInstance) -> None:
         machine_spec = await self._power_off_instance(instance)
         if machine_spec is not None:
-            self.fabric.power(machine_spec.name, True)
+            self.network.power(machine_spec.name, True)
             await self.site.machines[machine_spec.name].power_on()
 
     def _read_console(self, instance: EmulatedInstance) -> str:
@@ -360,16 +363,12 @@ class EmulatedCluster:
             "name": machine_spec.name,
             "address": machine_spec.address,
             # "dial" is the loopback address that clients connect to.
-            "dial": self.fabric_address(machine_spec.name),
+            "dial": loopback(machine_spec.address),
             "stage": machine.stage if machine else "not there",
-            "powered": self.fabric.powered(machine_spec.name) and machine is not None and machine.powered,
+            "powered": self.network.powered(machine_spec.name) and machine is not None and machine.powered,
             "instance": machine.hardware.instance_id if machine else "",
             "running": [child.name for child in self.processes.running(machine_spec.name)],
         }
-
-    def fabric_address(self, name: str) -> str:
-        """Return the loopback address of a machine."""
-        return loopback(self.topology.machine(name).address)
 
     async def stop(self) -> None:
         """Stop all machines, then the services that they depend on."""
@@ -379,7 +378,7 @@ class EmulatedCluster:
         await self.pods.close(grace_s=1.0)
         await self.cloud.stop()
         await self.processes.close(grace_s=3.0)
-        await self.fabric.close()
+        await self.network.close()
 
 
 def _build_aws_settings(topology: Topology) -> AwsSettings:
@@ -459,9 +458,3 @@ def _build_hardware(
         disks=disks,
         memory_bytes=_resolve_cores_and_memory(topology, machine_spec)[1],
     )
-
-
-def _remove_directory(folder: Path) -> None:
-    import shutil
-
-    shutil.rmtree(folder, ignore_errors=True)

@@ -4,8 +4,6 @@ browse its events and logs.
 The server listens on loopback and requires the token from its kubeconfig.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json
@@ -14,7 +12,8 @@ import secrets
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
+
+from aiohttp import web
 
 from meshlab.emulate.kubernetes.objects import protobuf, selectors, status
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
@@ -36,9 +35,6 @@ from meshlab.emulate.saved_objects import build_objects, map_pods_to_log_sources
 from meshlab.incident.record import Incident
 from meshlab.live.talos.pki import create_ca, issue
 from meshlab.model import MeshlabError
-
-if TYPE_CHECKING:
-    from aiohttp import web
 
 HOST = "127.0.0.1"
 MAX_WATCH_S = 300.0
@@ -66,8 +62,6 @@ class SavedCluster:
         MeshlabError
             The port is in use or privileged.
         """
-        from aiohttp import web
-
         app = web.Application()
         app.router.add_route("*", "/{path:.*}", self.handle)
         runner = web.AppRunner(app, access_log=None, handler_cancellation=True, shutdown_timeout=1.0)
@@ -156,8 +150,6 @@ class SavedCluster:
         self, request: web.Request, info: RequestInfo, matches: list[Object]
     ) -> web.StreamResponse:
         """Send the initial events if the client needs them, then stay idle until the watch times out."""
-        from aiohttp import web
-
         timeout_s = min(parse_count(request.query, "timeoutSeconds") or MAX_WATCH_S, MAX_WATCH_S)
         response = web.StreamResponse(headers={"Content-Type": JSON})
         await response.prepare(request)
@@ -186,7 +178,6 @@ class SavedCluster:
         return response
 
     async def _serve_log(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
-        from aiohttp import web
 
         log_source = self._log_sources.get((info.namespace, info.name))
         if log_source is None:

@@ -5,8 +5,6 @@
 It serves a control API on loopback. Read access to the state directory grants access to this API.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import secrets
@@ -14,13 +12,15 @@ import signal
 import sys
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+from aiohttp import web
 
 from meshlab.base.gc_tuning import reduce_gc_frequency
 from meshlab.emulate.cluster import EmulatedCluster
 from meshlab.emulate.control import SupervisorClient
 from meshlab.emulate.faults.injector import ClusterFaultInjector
-from meshlab.emulate.network.fabric import PortTaken
+from meshlab.emulate.network.emulated_network import PortTaken
 from meshlab.emulate.network.fine_timers import relax_other_timers
 from meshlab.emulate.network.sockets import create_listening_socket
 from meshlab.emulate.pods.kms_seal import describe_seal
@@ -31,9 +31,6 @@ from meshlab.emulate.traffic import Callers, DrillTraffic
 from meshlab.live.target import acquire_supervisor_lock
 from meshlab.model import MeshlabError
 from meshlab.model.spec import load
-
-if TYPE_CHECKING:
-    from aiohttp import web
 
 
 class Supervisor:
@@ -105,7 +102,6 @@ class Supervisor:
             print(text, file=file)
 
     async def _serve(self) -> web.AppRunner:
-        from aiohttp import web
 
         application = web.Application(middlewares=[self._create_auth_middleware()])
         application.router.add_get("/status", self._handle_status)
@@ -121,7 +117,6 @@ class Supervisor:
         return runner
 
     def _create_auth_middleware(self) -> Any:
-        from aiohttp import web
 
         @web.middleware
         async def require_token(
@@ -138,7 +133,6 @@ class Supervisor:
         return require_token
 
     async def _handle_status(self, request: web.Request) -> web.StreamResponse:
-        from aiohttp import web
 
         programs = await asyncio.to_thread(binaries.list_available)
         documents = [program.as_document() for program in programs]
@@ -149,12 +143,10 @@ class Supervisor:
         return web.json_response({**self.cluster.status(), "faults": self.faults.status(), **program_status})
 
     async def _list_faults(self, request: web.Request) -> web.StreamResponse:
-        from aiohttp import web
 
         return web.json_response({"faults": self.faults.status(), "replaced": self.faults.replaced_machines})
 
     async def _handle_fault(self, request: web.Request) -> web.StreamResponse:
-        from aiohttp import web
 
         try:
             payload = await request.json()
@@ -167,8 +159,6 @@ class Supervisor:
 
     async def _handle_traffic(self, request: web.Request) -> web.StreamResponse:
         """Replace the requests of a drill with those of the given ``callers``, and return the earlier counters."""
-        from aiohttp import web
-
         all_callers = [Callers(**fields) for fields in (await request.json())["callers"]]
         earlier, self._traffic = self._traffic, DrillTraffic(self.cluster, all_callers)
         counters = await earlier.stop()
@@ -176,7 +166,6 @@ class Supervisor:
         return web.json_response(counters)
 
     async def _handle_down(self, request: web.Request) -> web.StreamResponse:
-        from aiohttp import web
 
         self._stop_requested.set()
         return web.json_response({"text": "going down"})

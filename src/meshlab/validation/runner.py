@@ -14,12 +14,13 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
+from meshlab.emulate.kubernetes.upstream.server import describe_program, find_api_server_binary
+from meshlab.emulate.processes import binaries
 from meshlab.validation.api import trials as api_trials
 from meshlab.validation.api.model import ApiModel
 from meshlab.validation.etcd import commit
 from meshlab.validation.etcd import trials as etcd_trials
 from meshlab.validation.etcd.host_measurements import (
-    EtcdCpuUsage,
     HostMeasurements,
     describe_host,
     measure_host,
@@ -87,9 +88,8 @@ async def measure_real_system(experiment: Experiment, *, progress: bool = True) 
         "when": datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d"),
         "versions": collect_versions(experiment),
         "machine": describe_host() | {"load": [round(load_before, 1), round(os.getloadavg()[0], 1)]},
-        # "inputs" holds the host's latencies in milliseconds, and "use" etcd's CPU costs.
-        "inputs": {name: [round(v * 1000, 3) for v in values] for name, values in host.samples().items()},
-        "use": asdict(host.use) if host.use is not None else {},
+        # "inputs" holds the host's latencies in milliseconds.
+        "inputs": {name: [round(v * 1000, 3) for v in values] for name, values in asdict(host).items()},
         "real": _collect_samples(trials),
     }
 
@@ -130,14 +130,10 @@ def collect_versions(experiment: Experiment) -> dict[str, str]:
     """Return the versions of meshlab and of the programs that the experiment runs."""
     from importlib.metadata import version
 
-    from meshlab.emulate.processes import binaries
-
     program_versions = {"meshlab": version("meshlab")}
     if experiment.system == "mesh":
         return program_versions | {"wireguard-go": read_wireguard_version()}
     if experiment.system == "api":
-        from meshlab.emulate.kubernetes.upstream.server import describe_program, find_api_server_binary
-
         program_versions["API server"] = describe_program(
             find_api_server_binary() if experiment.server == "kube-apiserver" else None
         )
@@ -153,9 +149,9 @@ def reduce_to_quantiles(host: HostMeasurements) -> HostMeasurements:
     # Mesh experiments measure nothing on the host, so they have no status call latencies (`ask`).
     if not host.ask:
         return host
-    samples = {name: np.quantile(sample, grid) for name, sample in host.samples().items() if sample}
+    samples = {name: np.quantile(sample, grid) for name, sample in asdict(host).items() if sample}
     rounded = {name: [round(float(v), 6) for v in sample] for name, sample in samples.items()}
-    return HostMeasurements(**rounded, use=host.use)
+    return HostMeasurements(**rounded)
 
 
 def _to_milliseconds(value: Any, digits: int | None) -> list[float]:
@@ -181,9 +177,8 @@ def _collect_samples(results: Iterable[Any]) -> Document:
 def simulate_samples(document: Document, trial_count: int = DEFAULT_REPLICATES) -> Document:
     """Simulate a document's experiment with its stored host measurements."""
     experiment = Experiment(**document["setting"])
-    cpu_usage = EtcdCpuUsage(**document["use"]) if document.get("use") else None
     host = HostMeasurements(
-        **{name: [v / 1000 for v in values] for name, values in document["inputs"].items()}, use=cpu_usage
+        **{name: [v / 1000 for v in values] for name, values in document["inputs"].items()}
     )
     return _collect_samples(_simulate_trials(experiment, host, trial_count, document["versions"]))
 

@@ -87,24 +87,3 @@ def test_zone_ids_and_vcpu_quota_are_reported(lab: AwsLab) -> None:
     assert quotas.get_service_quota(ServiceCode="ec2", QuotaCode="L-1216C47A")["Quota"]["Value"] == 64
     unknown = {"ServiceCode": "ec2", "QuotaCode": "L-00000000"}
     assert expect_error_code(quotas.get_service_quota, **unknown) == "NoSuchResourceException"
-
-
-def test_create_load_balancer_is_idempotent(lab: AwsLab) -> None:
-    net = lab.create_network()
-    elb = lab.client("elbv2")
-    params = {"Name": "api", "Type": "network", "Scheme": "internal", "Subnets": [net.subnet]}
-    first, second = (
-        elb.create_load_balancer(**params)["LoadBalancers"][0]["LoadBalancerArn"] for _ in range(2)
-    )
-    assert first == second
-    other = {**params, "Scheme": "internet-facing"}
-    assert expect_error_code(elb.create_load_balancer, **other) == "DuplicateLoadBalancerName"
-
-
-def test_create_target_group_is_idempotent(lab: AwsLab) -> None:
-    net = lab.create_network()
-    elb = lab.client("elbv2")
-    params = {"Name": "api", "Protocol": "TCP", "Port": 6443, "VpcId": net.vpc, "TargetType": "ip"}
-    first, second = (elb.create_target_group(**params)["TargetGroups"][0]["TargetGroupArn"] for _ in range(2))
-    assert first == second
-    assert expect_error_code(elb.create_target_group, **{**params, "Port": 443}) == "DuplicateTargetGroupName"

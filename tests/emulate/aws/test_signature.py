@@ -128,7 +128,6 @@ def test_generated_credentials_are_unique() -> None:
     [
         ("ec2", "describe_vpcs", "AuthFailure", "AuthFailure"),
         ("iam", "list_roles", "InvalidClientTokenId", "SignatureDoesNotMatch"),
-        ("elbv2", "describe_load_balancers", "InvalidClientTokenId", "SignatureDoesNotMatch"),
         ("kms", "list_keys", "UnrecognizedClientException", "InvalidSignatureException"),
     ],
 )

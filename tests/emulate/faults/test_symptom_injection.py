@@ -22,7 +22,7 @@ from meshlab.emulate.faults.injector import COMPONENT_FAULTS, ClusterFaultInject
 from meshlab.emulate.faults.log_templates import list_injectable_logs, render
 from meshlab.emulate.faults.recipes import recipe
 from meshlab.emulate.faults.symptoms import list_symptoms
-from meshlab.emulate.network.fabric import LinkPolicy
+from meshlab.emulate.network.emulated_network import LinkPolicy
 from meshlab.emulate.talos.log import KernelLog
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.pipeline import analyse_files
@@ -107,7 +107,7 @@ class FakeLoggingCluster(SimpleNamespace):
                 get_etcd_log_path=lambda machine: self.touch_file(f"etcd-{machine.name}.log"),
             ),
             base_policy=lambda a, b: LinkPolicy(),
-            fabric=SimpleNamespace(link=lambda a, b: LinkPolicy()),
+            network=SimpleNamespace(link=lambda a, b: LinkPolicy()),
         )
 
     def touch_file(self, name: str) -> Path:

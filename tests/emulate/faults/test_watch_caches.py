@@ -51,7 +51,7 @@ async def create_and_watch_two_pods(
         for name in ("one", "two"):
             await storage.create(f"/registry/others/{name}", b"no object")
             await storage.create(f"{PODS}a/{name}", VALUE)
-            event = await subscription.queue.get()
+            event = await subscription.get()
             revisions.append(event and event.revision)
     await cancel_and_wait(feed_task)
     return revisions, {prefix: list(cache.state) for prefix, cache in caches.items()}

@@ -17,7 +17,7 @@ from meshlab.emulate.kubernetes.server.apiserver import ApiServer
 from meshlab.emulate.kubernetes.server.credentials import ClientKeyPair, ControlPlaneTls
 from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.fabric import Fabric
+from meshlab.emulate.network.emulated_network import EmulatedNetwork
 from support.addresses import network
 
 ADDRESS = f"{network(3)}.20.1"
@@ -39,17 +39,17 @@ def test_control_plane_serves_and_acquires_leases(tmp_path: Path) -> None:
             issue_key_pair("system:kube-scheduler"),
         )
 
-        async def start() -> tuple[ControlPlane, EmulatedManagers, Fabric]:
-            fabric = Fabric({"master-1": ADDRESS})
+        async def start() -> tuple[ControlPlane, EmulatedManagers, EmulatedNetwork]:
+            network = EmulatedNetwork({"master-1": ADDRESS})
             server = ApiServer(EtcdStorage(EtcdClient(lab.etcd_url)), tls.serving, advertise=ADDRESS)
             managers = create_emulated_managers(
                 "master-1", ADDRESS, tls, times=LONG_TIMEOUTS.managers, balancer=LONG_TIMEOUTS.balancer
             )
-            plane = ControlPlane("master-1", server, managers, fabric)
+            plane = ControlPlane("master-1", server, managers, network)
             await plane.start()
-            return plane, managers, fabric
+            return plane, managers, network
 
-        plane, managers, fabric = lab.run(start())
+        plane, managers, network = lab.run(start())
         try:
             wait_for(
                 lambda: managers.manager_elector.leading and managers.scheduler_elector.leading,
@@ -65,7 +65,7 @@ def test_control_plane_serves_and_acquires_leases(tmp_path: Path) -> None:
             )
         finally:
             lab.run(plane.stop())
-            lab.run(fabric.close())
+            lab.run(network.close())
 
 
 def test_informers_stop_although_the_manager_is_cancelled_twice() -> None:
@@ -87,7 +87,7 @@ def test_informers_stop_although_the_manager_is_cancelled_twice() -> None:
 
         informers = AsyncMock()
         controllers = [SimpleNamespace(name="a", run=run) for run in (stop_at_once, stop_slowly)]
-        manager = asyncio.create_task(_run_controllers(AsyncMock(), informers, controllers))
+        manager = asyncio.create_task(_run_controllers(informers, controllers))
         await running.wait()
         manager.cancel()
         await stopping.wait()

@@ -12,7 +12,7 @@ import pytest
 from fakes.pki import get_shared_ca
 from meshlab.emulate.kubernetes.upstream.egress import EgressProxy
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.fabric import Fabric
+from meshlab.emulate.network.emulated_network import EmulatedNetwork
 from support.addresses import network
 from support.clock import WAIT_TIMEOUT_S
 
@@ -21,7 +21,7 @@ WORKER = f"{network(3)}.21.2"
 PORT = 10250
 
 
-def run_scenario(scenario: Callable[[Fabric, EgressProxy], Coroutine[Any, Any, None]]) -> None:
+def run_scenario(scenario: Callable[[EmulatedNetwork, EgressProxy], Coroutine[Any, Any, None]]) -> None:
     """Run a scenario with an echo server on a worker and the proxy on a control-plane node."""
 
     async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -30,17 +30,17 @@ def run_scenario(scenario: Callable[[Fabric, EgressProxy], Coroutine[Any, Any, N
         writer.close()
 
     async def run() -> None:
-        fabric = Fabric({"master-1": MASTER, "worker-1": WORKER})
+        network = EmulatedNetwork({"master-1": MASTER, "worker-1": WORKER})
         server = await asyncio.start_server(echo, "127.0.0.1", 0)
-        await fabric.expose("worker-1", PORT, server.sockets[0].getsockname())
+        await network.expose("worker-1", PORT, server.sockets[0].getsockname())
         proxy = EgressProxy(get_shared_ca().issue_serving_tls(), loopback(MASTER))
         await proxy.start()
         try:
             async with asyncio.timeout(WAIT_TIMEOUT_S):
-                await scenario(fabric, proxy)
+                await scenario(network, proxy)
         finally:
             await proxy.stop()
-            await fabric.close()
+            await network.close()
             server.close()
 
     asyncio.run(run())
@@ -66,27 +66,27 @@ async def _exchange_heads(reader: asyncio.StreamReader, writer: asyncio.StreamWr
 
 
 def test_tunnel_originates_from_api_server_machine() -> None:
-    async def scenario(fabric: Fabric, proxy: EgressProxy) -> None:
+    async def scenario(network: EmulatedNetwork, proxy: EgressProxy) -> None:
         head, reader, writer = await send_request(proxy, f"CONNECT {WORKER}:{PORT}")
         assert head.startswith(b"HTTP/1.1 200 ")
         writer.write(b"hello")
         assert await reader.readexactly(5) == b"HELLO"
-        assert fabric.traffic()["master-1", "worker-1", PORT].connections == 1
+        assert [(relay.source, relay.target) for relay in network.connections] == [("master-1", "worker-1")]
         writer.close()
 
     run_scenario(scenario)
 
 
 def test_power_loss_stalls_tunnel_and_reboot_resets_it() -> None:
-    async def scenario(fabric: Fabric, proxy: EgressProxy) -> None:
+    async def scenario(network: EmulatedNetwork, proxy: EgressProxy) -> None:
         _, reader, writer = await send_request(proxy, f"CONNECT {WORKER}:{PORT}")
         writer.write(b"hello")
         assert await reader.readexactly(5) == b"HELLO"
-        fabric.power("worker-1", False)
+        network.power("worker-1", False)
         writer.write(b"again")
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(reader.readexactly(5), 0.3)
-        fabric.power("worker-1", True)
+        network.power("worker-1", True)
         with pytest.raises((OSError, asyncio.IncompleteReadError)):
             await reader.readexactly(5)
         writer.close()
@@ -104,7 +104,7 @@ def test_power_loss_stalls_tunnel_and_reboot_resets_it() -> None:
     ids=["nobody listens", "no cluster address", "no CONNECT"],  # addresses differ from process to process
 )
 def test_invalid_target_is_rejected_with_reason(line: str, code: int, reason: str) -> None:
-    async def scenario(fabric: Fabric, proxy: EgressProxy) -> None:
+    async def scenario(network: EmulatedNetwork, proxy: EgressProxy) -> None:
         head, reader, writer = await send_request(proxy, line)
         assert head.startswith(f"HTTP/1.1 {code} ".encode())
         assert reason in (await reader.read()).decode()
@@ -114,10 +114,10 @@ def test_invalid_target_is_rejected_with_reason(line: str, code: int, reason: st
 
 
 def test_tunnel_requires_client_certificate() -> None:
-    async def scenario(fabric: Fabric, proxy: EgressProxy) -> None:
+    async def scenario(network: EmulatedNetwork, proxy: EgressProxy) -> None:
         anonymous_context = ssl.create_default_context(cadata=get_shared_ca().certificate.decode())
         with pytest.raises((OSError, asyncio.IncompleteReadError)):
             await send_request(proxy, f"CONNECT {WORKER}:{PORT}", anonymous_context)
-        assert fabric.traffic() == {}
+        assert network.connections == []
 
     run_scenario(scenario)

@@ -17,7 +17,7 @@ from fakes.talos_site import TalosTestSite, call, shared_bundle, start_talos_sit
 from meshlab.emulate.kubernetes.upstream.managers import MANAGER, SCHEDULER, find_manager_binaries
 from meshlab.emulate.kubernetes.upstream.server import find_api_server_binary
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.fabric import Fabric
+from meshlab.emulate.network.emulated_network import EmulatedNetwork
 from meshlab.emulate.pods.pods import LocalPodRuntime
 from meshlab.emulate.processes.binaries import find
 from meshlab.emulate.processes.processes import ProcessTable
@@ -100,13 +100,13 @@ class ControlPlaneDriver:
 async def start_control_plane_node(folder: Path) -> AsyncIterator[ControlPlaneDriver]:
     async with start_talos_site(folder, shared_bundle(), 14, network=network(2)) as site:
         addresses = {"master-1": site.address(11), "worker-1": site.address(21)}
-        fabric = Fabric(addresses)
-        processes = ProcessTable(folder / "processes", fabric)
-        pods = LocalPodRuntime(fabric, processes, folder / "pods", addresses)
-        hooks = ClusterHooks(fabric, processes, pods)
+        links = EmulatedNetwork(addresses)
+        processes = ProcessTable(folder / "processes", links)
+        pods = LocalPodRuntime(links, processes, folder / "pods", addresses)
+        hooks = ClusterHooks(links, processes, pods)
         hooks.site = site.site
         site.site.hooks = hooks
-        site.site.exposure = fabric
+        site.site.exposure = links
         try:
             (machine,) = await site.control_planes(1)
             await until(lambda: (s := machine.services.get("apid")) and s.state == "Running", "apid")
@@ -117,7 +117,7 @@ async def start_control_plane_node(folder: Path) -> AsyncIterator[ControlPlaneDr
                 await machine.power_off()
             await pods.close()
             await processes.close()
-            await fabric.close()
+            await links.close()
 
 
 def test_real_api_server_serves_logs_and_restarts(tmp_path: Path) -> None:

@@ -73,7 +73,7 @@ def test_cancelled_timers_do_not_accumulate() -> None:
         for _ in range(5_000):
             timers.pop().cancel()
             timers.append(call_at(loop, loop.time() + 900.0, lambda: None))
-        return len(fine_timers._timers_by_loop[loop]._heap) if fine_timers._libc() else 0
+        return len(fine_timers._timers_by_loop[loop]._heap) if fine_timers._HAS_TIMERFD else 0
 
     assert asyncio.run(run()) < 300
 
@@ -141,7 +141,7 @@ def test_descriptor_is_closed_with_loop() -> None:
 
 
 def test_falls_back_to_asyncio_without_timerfd(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(fine_timers, "_libc", lambda: None)
+    monkeypatch.setattr(fine_timers, "_HAS_TIMERFD", False)
 
     async def run() -> float:
         loop = asyncio.get_running_loop()

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from meshlab.emulate.network.fabric import Fabric
+from meshlab.emulate.network.emulated_network import EmulatedNetwork
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.network.sockets import Listener, connect_from
 from meshlab.emulate.talos.api.tls import TlsTerminator
@@ -56,11 +56,11 @@ def connect_then_stop(
 
 
 @pytest.mark.parametrize("iterations", LOOP_ITERATIONS)
-def test_fabric_close_drops_pending_connections(iterations: int) -> None:
+def test_network_close_drops_pending_connections(iterations: int) -> None:
     async def start(port: int) -> Callable[[], Awaitable[None]]:
-        fabric = Fabric({"m": ADDRESS})
-        await fabric.expose("m", port, ("127.0.0.1", free_port()))
-        return fabric.close
+        network = EmulatedNetwork({"m": ADDRESS})
+        await network.expose("m", port, ("127.0.0.1", free_port()))
+        return network.close
 
     assert connect_then_stop(start, iterations) == [True] * 5
 
@@ -78,14 +78,14 @@ def test_tls_proxy_stop_drops_pending_connections(iterations: int) -> None:
 @pytest.mark.parametrize("iterations", LOOP_ITERATIONS)
 def test_cancelled_expose_leaks_no_listener(iterations: int) -> None:
     async def main() -> None:
-        fabric = Fabric({"m": ADDRESS})
+        network = EmulatedNetwork({"m": ADDRESS})
         port = free_port(HOST)
-        exposing = asyncio.create_task(fabric.expose("m", port, ("127.0.0.1", free_port())))
+        exposing = asyncio.create_task(network.expose("m", port, ("127.0.0.1", free_port())))
         for _ in range(iterations):
             await asyncio.sleep(0)
         exposing.cancel()
         await asyncio.wait([exposing])
-        await fabric.close()
+        await network.close()
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection((HOST, port), timeout=WAIT_TIMEOUT_S)
 
@@ -94,10 +94,10 @@ def test_cancelled_expose_leaks_no_listener(iterations: int) -> None:
 
 def test_expose_after_close_opens_no_port() -> None:
     async def main() -> None:
-        fabric = Fabric({"m": ADDRESS})
+        network = EmulatedNetwork({"m": ADDRESS})
         port = free_port(HOST)
-        await fabric.close()
-        await fabric.expose("m", port, ("127.0.0.1", free_port()))
+        await network.close()
+        await network.expose("m", port, ("127.0.0.1", free_port()))
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection((HOST, port), timeout=WAIT_TIMEOUT_S)
 

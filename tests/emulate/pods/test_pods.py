@@ -15,7 +15,7 @@ import pytest
 from fakes.manifests import build_chain_stateful_set
 from meshlab.emulate.kubernetes.node.podstatus import build_pod_status
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.fabric import Fabric
+from meshlab.emulate.network.emulated_network import EmulatedNetwork
 from meshlab.emulate.pods.containers import Backoff
 from meshlab.emulate.pods.pod_spec import (
     ContainerKind,
@@ -41,14 +41,14 @@ class PodHarness:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.clock = ManualClock()
-        self.fabric = Fabric(MACHINES)
-        self.processes = ProcessTable(directory / "state", self.fabric)
+        self.network = EmulatedNetwork(MACHINES)
+        self.processes = ProcessTable(directory / "state", self.network)
         self.pods = LocalPodRuntime(
-            self.fabric,
+            self.network,
             self.processes,
             directory / "state",
             MACHINES,
-            network=NETWORK,
+            pod_network=NETWORK,
             chain_speed=2000,
             backoff=Backoff(1.0, 2.0, 60.0),
             sleep=self.clock.wait,
@@ -79,7 +79,7 @@ def run_scenario(directory: Path, scenario: Callable[[PodHarness], Awaitable[Non
         finally:
             await harness.pods.close(grace_s=0)
             await harness.processes.close(grace_s=0)
-            await harness.fabric.close()
+            await harness.network.close()
         assert find_orphans(directory / "state") == []
         assert not (directory / "state" / "pods").exists()
 
@@ -476,7 +476,7 @@ def test_power_loss_kills_pods(tmp_path: Path) -> None:
         await harness.until(
             lambda: harness.pods.state("chains/tron-0").ready and harness.pods.state("chains/solana-0").ready
         )
-        harness.fabric.power("worker-1", False)
+        harness.network.power("worker-1", False)
         await harness.pods.lose_power("worker-1")
         assert harness.pods.running() == ["chains/solana-0"]
         assert harness.processes.running("worker-1") == []

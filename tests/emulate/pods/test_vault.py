@@ -1,4 +1,4 @@
-"""Vault pods: configuration rewriting, allowlists, and real Vault and OpenBao clusters behind the fabric."""
+"""Vault pods: configuration rewriting, allowlists, and real Vault and OpenBao clusters behind the emulated network."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ import pytest
 
 from fakes.certificates import FileCA
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.fabric import Fabric
+from meshlab.emulate.network.emulated_network import EmulatedNetwork
 from meshlab.emulate.pods import vault_limits
 from meshlab.emulate.pods.pods import LocalPodRuntime
 from meshlab.emulate.pods.vault import PortMapping, build_local_config, expand
@@ -227,10 +227,10 @@ class VaultPodCluster:
         self.directory = directory
         self.image = image
         ca = FileCA(directory)
-        self.fabric = Fabric(MACHINES)
-        self.processes = ProcessTable(directory / "state", self.fabric)
+        self.network = EmulatedNetwork(MACHINES)
+        self.processes = ProcessTable(directory / "state", self.network)
         self.pods = LocalPodRuntime(
-            self.fabric, self.processes, directory / "state", MACHINES, network=f"{network(0)}.128.0/17"
+            self.network, self.processes, directory / "state", MACHINES, pod_network=f"{network(0)}.128.0/17"
         )
         hosts = [loopback(self.pods.address(f"vault/vault-{i}")) for i in range(3)]
         tls = ca.issue("vault", hosts, ["*.vault-internal", "*.vault-internal.vault.svc.cluster.local"])
@@ -291,7 +291,7 @@ class VaultPodCluster:
             client.adapter.close()
         await self.pods.close(grace_s=0)
         await self.processes.close(grace_s=0)
-        await self.fabric.close()
+        await self.network.close()
         assert find_orphans(self.directory / "state") == []
         self.clients.clear()
         gc.collect()
@@ -342,7 +342,7 @@ def test_cluster_survives_loss_of_active_pod(tmp_path: Path, server: str) -> Non
                 await cluster.wait_for(lambda i=i: cluster.unseal(i))
             all_voters = {f"vault-{i}": True for i in range(3)}
             await cluster.wait_for(lambda: cluster.list_voters(0) == all_voters)
-            raft = {(f.source, f.target) for f in cluster.fabric.flows() if f.port == 8201}
+            raft = {(f.source, f.target) for f in cluster.network.connections if f.port == 8201}
             assert {("master-0", "master-1"), ("master-0", "master-2")} <= raft
             await cluster.wait_for(lambda: cluster.pods.state("vault/vault-2").ready)
             path = "/v1/sys/storage/raft/autopilot/state"
@@ -353,7 +353,7 @@ def test_cluster_survives_loss_of_active_pod(tmp_path: Path, server: str) -> Non
             active = await cluster.wait_for(cluster.find_active)
             index = int(active[-1])
             others = tuple(i for i in range(3) if i != index)
-            cluster.fabric.power(f"master-{index}", False)
+            cluster.network.power(f"master-{index}", False)
             await cluster.pods.lose_power(f"master-{index}")
             assert cluster.pods.running(f"master-{index}") == []
             successor = await cluster.wait_for(lambda: cluster.find_active(others))
@@ -363,7 +363,7 @@ def test_cluster_survives_loss_of_active_pod(tmp_path: Path, server: str) -> Non
                 lambda: system.create_or_update_policy("after", "# needs quorum") is not None
             )
 
-            cluster.fabric.power(f"master-{index}", True)
+            cluster.network.power(f"master-{index}", True)
             await cluster.start(index)
             await cluster.wait_for(lambda: cluster.unseal(index))
             await cluster.wait_for(lambda: cluster.list_voters(index) == all_voters)

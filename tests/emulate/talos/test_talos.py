@@ -1,4 +1,4 @@
-"""The emulated Talos API: access through the fabric, forwarding, injected faults and error codes."""
+"""The emulated Talos API: access through the emulated network, forwarding, injected faults and error codes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from fakes.scripted_faults import ScriptedFaultInjector
 from fakes.talos_site import TalosTestSite, call, shared_bundle, start_talos_site, until
 from meshlab.emulate.network.api_faults import ApiFault
-from meshlab.emulate.network.fabric import Fabric
+from meshlab.emulate.network.emulated_network import EmulatedNetwork
 from meshlab.live.talos.errors import TalosError
 from support.clock import WAIT_TIMEOUT_S
 
@@ -25,29 +25,29 @@ async def bootstrap_control_plane(site: TalosTestSite) -> None:
     await control_plane.wait_for("running", WAIT_TIMEOUT_S)
 
 
-def test_api_times_out_through_fabric_without_power(tmp_path: Path) -> None:
+def test_api_times_out_through_network_without_power(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with start_talos_site(tmp_path, shared_bundle(), 51) as site:
-            fabric = Fabric({"worker-1": site.address(21)})
-            site.site.exposure = fabric
+            network = EmulatedNetwork({"worker-1": site.address(21)})
+            site.site.exposure = network
             try:
                 worker = site.machine("worker-1", 21)
                 await worker.power_on()
                 await worker.wait_for("maintenance", WAIT_TIMEOUT_S)
                 insecure = site.insecure(21)
                 assert (await call(insecure.version)).version.tag == "v1.13.9"
-                fabric.power("worker-1", False)
+                network.power("worker-1", False)
                 with pytest.raises(TalosError) as caught:
                     await call(insecure.version, timeout_s=0.5)
                 assert caught.value.code == "DEADLINE_EXCEEDED"
                 await worker.power_off()
-                fabric.power("worker-1", True)
+                network.power("worker-1", True)
                 await worker.power_on()
                 await worker.wait_for("maintenance", WAIT_TIMEOUT_S)
                 # The same client reconnects.
                 assert (await call(insecure.version)).version.tag == "v1.13.9"
             finally:
-                await fabric.close()
+                await network.close()
 
     asyncio.run(scenario())
 

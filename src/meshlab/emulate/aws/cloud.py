@@ -14,6 +14,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from aiohttp import web
+
 from meshlab.emulate.aws import launch, quotas, scaling, signature, tagging, wire
 from meshlab.emulate.aws.faults import AwsFaultInjector, LostReply
 from meshlab.emulate.aws.iam.caller import IamUser
@@ -24,7 +26,6 @@ from meshlab.emulate.aws.log import RequestLog
 from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.paging import PAGINATED_SERVICES, Paginator
 from meshlab.emulate.aws.rules import keys
-from meshlab.emulate.aws.rules.balancers import find_identical_load_balancer, find_identical_target_group
 from meshlab.emulate.aws.rules.context import RuleContext
 from meshlab.emulate.aws.rules.launch import LAUNCH_RULES, resolve_zone
 from meshlab.emulate.aws.rules.network import NETWORK_RULES, find_identical_association
@@ -38,8 +39,6 @@ from meshlab.emulate.network.sockets import create_listening_socket
 from meshlab.live.aws.credentials import AwsCredentials
 
 if TYPE_CHECKING:
-    from aiohttp import web
-
     from meshlab.emulate.processes.processes import ProcessTable
 
 _LOG = logging.getLogger(__name__)
@@ -70,6 +69,8 @@ class AwsCloud:
 
     Attributes
     ----------
+    backend
+        The store of all resources. Calls to it bypass permissions, faults and the request log.
     faults
         The fault injector.
     log
@@ -98,15 +99,15 @@ class AwsCloud:
         self.faults = AwsFaultInjector()
         self.log = RequestLog(state_dir / "aws-requests.jsonl" if state_dir else None)
         self._external_backend = backend
-        self._backend = backend or MotoBackend(
+        self.backend = backend or MotoBackend(
             region=self.settings.region,
             talos_versions=self.settings.talos_versions,
             processes=processes,
             state_dir=state_dir,
         )
         self._stale_reads = StaleReadCache(clock)
-        self._instances = InstanceManager(
-            self._backend,
+        self.instances = InstanceManager(
+            self.backend,
             self.settings.timings,
             self.hooks,
             clock,
@@ -115,7 +116,7 @@ class AwsCloud:
             self._find_launch_error,
         )
         self.caller = IamUser()
-        self.roles = InstanceRoles(self._backend, clock)
+        self.roles = InstanceRoles(self.backend, clock)
         self._clock = clock
         self._tokens = ClientTokenStore()
         self._paginator = Paginator(self.settings.page_size)
@@ -137,32 +138,18 @@ class AwsCloud:
             ("sts", "GetCallerIdentity"): self._get_caller_identity,
             ("iam", "SimulatePrincipalPolicy"): self._simulate_principal_policy,
             ("kms", "ListKeys"): self._list_keys,
-            ("ec2", "AssociateAddress"): self._create_idempotently,
-            ("elbv2", "CreateLoadBalancer"): self._create_idempotently,
-            ("elbv2", "CreateTargetGroup"): self._create_idempotently,
+            ("ec2", "AssociateAddress"): self._associate_address,
         }
         self.endpoint = ""
         self._hosts: tuple[str, ...] = ()
         """The accepted values of the Host header."""
 
-    @property
-    def instances(self) -> InstanceManager:
-        """The instances and their states."""
-        return self._instances
-
-    @property
-    def backend(self) -> MotoBackend:
-        """The store of all resources. Calls to it bypass permissions, faults and the request log."""
-        return self._backend
-
     async def start(self) -> None:
         """Start moto if needed, listen on a free port of 127.0.0.1 and set ``endpoint``."""
-        from aiohttp import web
-
         if self._external_backend is None:
-            await self._backend.start()
+            await self.backend.start()
         timings = self.settings.timings
-        self._context = RuleContext(self.settings, self._backend, self._instances, self.faults, self._clock)
+        self._context = RuleContext(self.settings, self.backend, self.instances, self.faults, self._clock)
         self._visibility = VisibilityTracker(self._clock, timings.read_lag_s, self.settings.seed)
         self._groups = scaling.ScalingGroups(self._context)
         self._handlers |= {("autoscaling", name): self._groups.handle for name in scaling.OPERATIONS}
@@ -179,15 +166,14 @@ class AwsCloud:
 
     async def stop(self) -> None:
         """Stop the server, and moto if this object started it."""
-        await self._instances.close()
+        await self.instances.close()
         if self._runner is not None:
             await self._runner.cleanup()
             self._runner = None
         if self._external_backend is None:
-            await self._backend.stop()
+            await self.backend.stop()
 
     async def _serve(self, request: web.Request) -> web.StreamResponse:
-        from aiohttp import web
 
         rejection = self._find_rejection_reason(request)
         if rejection:
@@ -296,7 +282,7 @@ class AwsCloud:
 
     async def _read(self, call: AwsRequest) -> AwsResponse:
         handler = self._handlers.get((call.service, call.operation))
-        reply = await (handler or self._backend.send)(call)
+        reply = await (handler or self.backend.send)(call)
         if self._visibility.is_list_operation(call.operation) and reply.status < 300:
             result = wire.parse_reply(call, reply)
             if self._visibility.remove_hidden(call.operation, result):
@@ -316,7 +302,7 @@ class AwsCloud:
         for rule in _RULES.get(call.service, {}).get(call.operation, ()):
             await rule(call, self._context)
         handler = self._handlers.get((call.service, call.operation))
-        reply = await (handler(call) if handler is not None else self._backend.send(call))
+        reply = await (handler(call) if handler is not None else self.backend.send(call))
         if wire.parse_error(call, reply) is not None:
             return reply, False
         result = wire.parse_reply(call, reply)
@@ -324,7 +310,7 @@ class AwsCloud:
         self._stale_reads.mark_stale()
         self._record_side_effects(call, result)
         if call.operation in ("AssociateAddress", "DisassociateAddress"):
-            await self._instances.refresh_public_ips()
+            await self.instances.refresh_public_ips()
         await self._groups.reconcile()
         return reply, True
 
@@ -333,14 +319,14 @@ class AwsCloud:
         if call.operation != "RunInstances":
             return result
         for row in result["Instances"]:
-            if self._instances.state(row["InstanceId"]) == "terminated":
+            if self.instances.state(row["InstanceId"]) == "terminated":
                 raise AwsFault(
                     "IdempotentInstanceTerminated",
                     f"The instance {row['InstanceId']} that this client token launched has been terminated.",
                 )
         return {
             **result,
-            "Instances": [self._instances.overlay_state(dict(row)) for row in result["Instances"]],
+            "Instances": [self.instances.overlay_state(dict(row)) for row in result["Instances"]],
         }
 
     def _record_side_effects(self, call: AwsRequest, result: dict[str, Any]) -> None:
@@ -349,8 +335,8 @@ class AwsCloud:
         if call.service == "ec2" and call.operation == "CreateTags":
             tags = {tag["Key"]: tag["Value"] for tag in call.params.get("Tags", [])}
             for resource in call.params.get("Resources", []):
-                if resource in self._instances:
-                    self._instances.add_tags(resource, tags)
+                if resource in self.instances:
+                    self.instances.add_tags(resource, tags)
         if call.operation in ("AssociateIamInstanceProfile", "ModifyInstanceMetadataOptions"):
             self.roles.start_propagation_delay(call.params["InstanceId"], self.settings.timings.role_lag_s)
         if call.operation == "CreateHostedZone":
@@ -369,7 +355,7 @@ class AwsCloud:
         if instance.disk_key is None:
             return ""
         try:
-            key = (await self._backend.call("kms", "DescribeKey", KeyId=instance.disk_key))["KeyMetadata"]
+            key = (await self.backend.call("kms", "DescribeKey", KeyId=instance.disk_key))["KeyMetadata"]
         except AwsFault:
             return "Client.InvalidKMSKey.InvalidState"
         if key["KeyState"] != "Enabled":
@@ -387,7 +373,7 @@ class AwsCloud:
         return wire.serialize_result(call, self.caller.simulate(call.params))
 
     async def _list_keys(self, call: AwsRequest) -> AwsResponse:
-        result = wire.parse_reply(call, await self._backend.send(call))
+        result = wire.parse_reply(call, await self.backend.send(call))
         return wire.serialize_result(call, keys.append_managed_key(result, self.settings.region))
 
     async def _run_instances(self, call: AwsRequest) -> AwsResponse:
@@ -397,26 +383,26 @@ class AwsCloud:
         return await launch.describe(call, self._context, self._visibility.is_hidden)
 
     async def _describe_zones(self, call: AwsRequest) -> AwsResponse:
-        result = wire.parse_reply(call, await self._backend.send(call))
+        result = wire.parse_reply(call, await self.backend.send(call))
         for row in result["AvailabilityZones"]:
             row["ZoneId"] = self.settings.zone_ids.get(row["ZoneName"], row["ZoneId"])
         return wire.serialize_result(call, result)
 
     async def _describe_instance_status(self, call: AwsRequest) -> AwsResponse:
-        return wire.serialize_result(call, self._instances.describe_statuses(call.params))
+        return wire.serialize_result(call, self.instances.describe_statuses(call.params))
 
     async def _get_console_output(self, call: AwsRequest) -> AwsResponse:
-        return wire.serialize_result(call, self._instances.get_console_output(call.params))
+        return wire.serialize_result(call, self.instances.get_console_output(call.params))
 
     async def _change_power_state(self, call: AwsRequest) -> AwsResponse:
         instance_ids = list(call.params.get("InstanceIds", []))
         if call.operation == "RebootInstances":
-            await self._instances.reboot(instance_ids)
+            await self.instances.reboot(instance_ids)
             return wire.serialize_result(call, {})
         change, key = {
-            "StartInstances": (self._instances.start, "StartingInstances"),
-            "StopInstances": (self._instances.stop, "StoppingInstances"),
-            "TerminateInstances": (self._instances.terminate, "TerminatingInstances"),
+            "StartInstances": (self.instances.start, "StartingInstances"),
+            "StopInstances": (self.instances.stop, "StoppingInstances"),
+            "TerminateInstances": (self.instances.terminate, "TerminatingInstances"),
         }[call.operation]
         return wire.serialize_result(call, {key: change(instance_ids)})
 
@@ -431,18 +417,13 @@ class AwsCloud:
             quotas.get_service_quota if call.operation == "GetServiceQuota" else quotas.list_service_quotas
         )
         result = handler(call.params, self.settings)
-        return wire.serialize_result(call, result) if result is not None else await self._backend.send(call)
+        return wire.serialize_result(call, result) if result is not None else await self.backend.send(call)
 
     async def _get_resources(self, call: AwsRequest) -> AwsResponse:
         result = await tagging.get_resources(call.params, self._context, self._visibility.is_hidden)
         return wire.serialize_result(call, result)
 
-    async def _create_idempotently(self, call: AwsRequest) -> AwsResponse:
-        """Handle a call that is idempotent without a token, returning the existing resource if it matches."""
-        find_existing = {
-            "AssociateAddress": find_identical_association,
-            "CreateLoadBalancer": find_identical_load_balancer,
-            "CreateTargetGroup": find_identical_target_group,
-        }[call.operation]
-        result = await find_existing(call, self._context)
-        return wire.serialize_result(call, result) if result is not None else await self._backend.send(call)
+    async def _associate_address(self, call: AwsRequest) -> AwsResponse:
+        """Return the existing association if it matches, because this call is idempotent without a token."""
+        result = await find_identical_association(call, self._context)
+        return wire.serialize_result(call, result) if result is not None else await self.backend.send(call)

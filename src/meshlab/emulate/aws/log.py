@@ -15,7 +15,6 @@ ACCOUNT = "123456789012"
 _REDACTED = "<sensitiveDataRemoved>"
 _SENSITIVE_PARAMS = {"UserData", "Plaintext", "SecretString", "Password"}
 _ENDPOINT_PREFIXES = {
-    "elbv2": "elasticloadbalancing",
     "service-quotas": "servicequotas",
     "resourcegroupstaggingapi": "tagging",
 }

@@ -19,7 +19,6 @@ _SERVICES_BY_SIGNING_NAME = {
     "iam": "iam",
     "sts": "sts",
     "kms": "kms",
-    "elasticloadbalancing": "elbv2",
     "servicequotas": "service-quotas",
     "cloudtrail": "cloudtrail",
     "tagging": "resourcegroupstaggingapi",

@@ -4,54 +4,34 @@ The gateway is part of every etcd since 3.0 (``/v3/...``, JSON over HTTP); its s
 ``{"result": ...}``.
 """
 
-from __future__ import annotations
-
-import asyncio
 import base64
 import contextlib
 import json
 import ssl
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+import aiohttp
 
 from meshlab.emulate.etcd.wire import (
     Alarm,
     Compacted,
-    Compare,
     EtcdError,
     EtcdMemberInfo,
     EtcdStatusResponse,
     EtcdUnavailable,
-    Op,
+    KeyValue,
     RangeResult,
-    TxnResult,
-    WatchBatch,
+    b64,
     build_error,
     encode_key_range,
-    encode_put,
+    parse_key_value,
     parse_member,
     parse_range_result,
     parse_revision,
-    parse_txn_response,
-    parse_watch_event,
     prefix_end,
 )
-from meshlab.emulate.network.sockets import create_client_socket
-
-if TYPE_CHECKING:
-    import aiohttp
-
-__all__ = [
-    "Compacted",
-    "Compare",
-    "EtcdClient",
-    "EtcdError",
-    "EtcdUnavailable",
-    "Op",
-    "RangeResult",
-    "WatchBatch",
-    "prefix_end",
-]
+from meshlab.emulate.network.sockets import create_client_session
 
 REQUIRE_LEADER_HEADERS = {"Grpc-Metadata-hasleader": "true"}
 """Headers that make a member without a leader fail immediately instead of waiting."""
@@ -81,22 +61,15 @@ class EtcdClient:
         timeout_s: float = 10.0,
     ) -> None:
         self.base_url = base_url.rstrip("/")
-        self._ssl = ssl_context
+        self._ssl = ssl_context or True
         self._local_addr = local_addr
         self._timeout_s = timeout_s
         self._session: aiohttp.ClientSession | None = None
 
     def _get_session(self) -> aiohttp.ClientSession:
-        import aiohttp
 
-        if self._session is None or self._session.closed:
-            connector = aiohttp.TCPConnector(
-                ssl=self._ssl if self._ssl is not None else True,
-                local_addr=None if self._local_addr is None else (self._local_addr, 0),
-                socket_factory=create_client_socket,
-                limit=0,
-            )
-            self._session = aiohttp.ClientSession(connector=connector, trust_env=False)
+        if self._session is None:
+            self._session = create_client_session(self._local_addr)
         return self._session
 
     async def close(self) -> None:
@@ -119,12 +92,11 @@ class EtcdClient:
         timeout_s: float | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> dict[str, Any]:
-        import aiohttp
 
         timeout = aiohttp.ClientTimeout(total=timeout_s or self._timeout_s)
         try:
             async with self._get_session().post(
-                self.base_url + path, json=body, timeout=timeout, headers=headers
+                self.base_url + path, json=body, ssl=self._ssl, timeout=timeout, headers=headers
             ) as response:
                 text = await response.text()
                 status = response.status
@@ -154,12 +126,14 @@ class EtcdClient:
         self, path: str, body: dict[str, Any], idle_s: float | None
     ) -> AsyncGenerator[dict[str, Any]]:
         """Yield the results of a streaming call. Raise `EtcdUnavailable` after ``idle_s`` seconds without data."""
-        import aiohttp
-
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=self._timeout_s, sock_read=idle_s)
         try:  # a member that loses its leader ends the stream
             async with self._get_session().post(
-                self.base_url + path, json=body, timeout=timeout, headers=REQUIRE_LEADER_HEADERS
+                self.base_url + path,
+                json=body,
+                ssl=self._ssl,
+                timeout=timeout,
+                headers=REQUIRE_LEADER_HEADERS,
             ) as response:
                 if response.status != 200:
                     self._parse_response(response.status, await response.text(), path)
@@ -176,109 +150,67 @@ class EtcdClient:
             raise EtcdUnavailable(f"{self.base_url}: {error}") from error
 
     async def range(
-        self,
-        key: bytes,
-        range_end: bytes | None = None,
-        *,
-        limit: int = 0,
-        revision: int = 0,
-        serializable: bool = False,
-        keys_only: bool = False,
-        count_only: bool = False,
+        self, key: bytes, range_end: bytes | None = None, *, limit: int = 0, revision: int = 0
     ) -> RangeResult:
-        """Read a key, or the keys in [key, range_end) in key order.
-
-        Parameters
-        ----------
-        limit
-            The maximum number of keys, or 0 for all.
-        revision
-            The revision to read at, or 0 for the latest.
-        serializable
-            Read the member's local copy. This works without a leader, but may be stale.
+        """Read a key, or the keys in [key, range_end) in key order. By default, read all at the latest revision.
 
         Raises
         ------
         Compacted
             The revision is older than the last compaction.
         """
-        body = encode_key_range(key, range_end) | {
-            "limit": str(limit),
-            "revision": str(revision),
-            "serializable": serializable,
-            "keys_only": keys_only,
-            "count_only": count_only,
-        }
+        body = encode_key_range(key, range_end) | {"limit": str(limit), "revision": str(revision)}
         return parse_range_result(await self._call("/v3/kv/range", body))
 
-    async def put(self, key: bytes, value: bytes, *, lease: int = 0) -> int:
+    async def put(self, key: bytes, value: bytes) -> int:
         """Write a key and return the new revision."""
-        return parse_revision(await self._call("/v3/kv/put", encode_put(key, value, lease)))
+        return parse_revision(await self._call("/v3/kv/put", {"key": b64(key), "value": b64(value)}))
 
     async def delete(self, key: bytes, range_end: bytes | None = None) -> tuple[int, int]:
         """Delete a key, or the keys in [key, range_end). Return (deleted count, revision)."""
         data = await self._call("/v3/kv/deleterange", encode_key_range(key, range_end))
         return int(data.get("deleted", 0)), parse_revision(data)
 
-    async def txn(
-        self, compare: Sequence[Compare], success: Sequence[Op], failure: Sequence[Op] = ()
-    ) -> TxnResult:
-        """Atomically run ``success`` if all conditions hold, and ``failure`` otherwise."""
-        body = {
-            "compare": [condition.as_json() for condition in compare],
-            "success": [{f"request_{op.kind}": op.request} for op in success],
-            "failure": [{f"request_{op.kind}": op.request} for op in failure],
-        }
-        data = await self._call("/v3/kv/txn", body)
-        responses = [parse_txn_response(response) for response in data.get("responses", [])]
-        return TxnResult(bool(data.get("succeeded", False)), parse_revision(data), responses)
+    async def compare_and_swap(
+        self, key: bytes, expected: int, value: bytes | None, *, lease: int = 0
+    ) -> int | None:
+        """Write a key, or delete it if `value` is None, provided that it was last changed at revision `expected`.
 
-    async def watch(
-        self,
-        key: bytes,
-        range_end: bytes | None = None,
-        *,
-        start_revision: int = 0,
-        prev_kv: bool = True,
-        progress: bool = False,
-        idle_s: float | None = None,
-    ) -> AsyncGenerator[WatchBatch]:
-        """Yield changes to a key, or to [key, range_end), from ``start_revision`` (0 means now).
+        A key that does not exist has revision 0. Return the new revision, or None if the condition does not hold.
+        """
+        condition = {"key": b64(key), "target": "MOD", "result": "EQUAL", "mod_revision": str(expected)}
+        if value is None:
+            operation = {"request_delete_range": {"key": b64(key)}}
+        else:
+            operation = {"request_put": {"key": b64(key), "value": b64(value), "lease": str(lease)}}
+        data = await self._call("/v3/kv/txn", {"compare": [condition], "success": [operation]})
+        return parse_revision(data) if data.get("succeeded") else None
 
-        To continue from a read without gaps, start at its revision + 1.
-
-        Parameters
-        ----------
-        progress
-            Also yield empty batches at the server's progress notification interval.
-        idle_s
-            Idle timeout, or None to wait forever. A partition raises no socket error, so enable ``progress``
-            and set this to a few progress intervals.
+    async def watch(self, prefix: bytes, start_revision: int) -> AsyncGenerator[list[KeyValue]]:
+        """Yield batches of changes to the keys with a prefix. To continue from a read, start at its revision + 1.
 
         Raises
         ------
         Compacted
             The start revision is older than the last compaction.
         EtcdUnavailable
-            The connection broke or timed out, or the member lost its leader. Resume at the last revision + 1.
+            The connection broke, or the member lost its leader. Resume at the last revision + 1.
         """
-        request = encode_key_range(key, range_end) | {
-            "start_revision": str(start_revision),
-            "prev_kv": prev_kv,
-            "progress_notify": progress,
-        }
-        stream = self._stream("/v3/watch", {"create_request": request}, idle_s)
+        request = encode_key_range(prefix, prefix_end(prefix)) | {"start_revision": str(start_revision)}
+        stream = self._stream("/v3/watch", {"create_request": request}, None)
         async with contextlib.aclosing(stream):
             async for result in stream:
                 if int(result.get("compact_revision", 0)):
-                    raise Compacted(int(result["compact_revision"]))
+                    raise Compacted
                 if result.get("canceled", False):
                     raise EtcdUnavailable(
                         f"watch cancelled: {result.get('cancel_reason', 'no reason given')}"
                     )
-                events = [parse_watch_event(event) for event in result.get("events", [])]
-                if events or (progress and not result.get("created", False)):
-                    yield WatchBatch(parse_revision(result), events)
+                if events := result.get("events"):
+                    yield [
+                        parse_key_value(event["kv"], deleted=event.get("type") == "DELETE")
+                        for event in events
+                    ]
         raise EtcdUnavailable(f"{self.base_url}: the watch stream ended")
 
     async def compact(self, revision: int) -> None:
@@ -303,15 +235,12 @@ class EtcdClient:
         body = {"peerURLs": list(peer_urls), "isLearner": learner}
         return parse_member((await self._call("/v3/cluster/member/add", body))["member"])
 
-    async def member_promote(self, member_id: int) -> list[EtcdMemberInfo]:
+    async def member_promote(self, member_id: int) -> None:
         """Promote a learner to a voter. Fails with FAILED_PRECONDITION (9) while it lags behind the leader."""
-        data = await self._call("/v3/cluster/member/promote", {"ID": str(member_id)})
-        return [parse_member(member) for member in data.get("members", [])]
+        await self._call("/v3/cluster/member/promote", {"ID": str(member_id)})
 
-    async def member_remove(self, member_id: int) -> list[EtcdMemberInfo]:
-        """Remove a member and return the remaining ones."""
-        data = await self._call("/v3/cluster/member/remove", {"ID": str(member_id)})
-        return [parse_member(member) for member in data.get("members", [])]
+    async def member_remove(self, member_id: int) -> None:
+        await self._call("/v3/cluster/member/remove", {"ID": str(member_id)})
 
     async def status(self) -> EtcdStatusResponse:
         """Return this member's status."""
@@ -344,7 +273,7 @@ class EtcdClient:
         await self._call("/v3/maintenance/alarm", request)
 
     async def disarm(self, alarm: Alarm) -> None:
-        """Deactivate an alarm."""
+        """Deactivate an alarm, like ``etcdctl alarm disarm``."""
         request = {"action": "DEACTIVATE", "memberID": str(alarm.member_id), "alarm": alarm.alarm}
         await self._call("/v3/maintenance/alarm", request)
 
@@ -362,32 +291,12 @@ class EtcdClient:
                     yield blob
 
     async def can_read(self, key: bytes) -> bool:
-        """Return whether a quorum read succeeds. Unlike `health`, this passes during a NOSPACE alarm."""
+        """Return whether a quorum read succeeds. Unlike ``/health``, this passes during a NOSPACE alarm."""
         try:
             await self._call("/v3/kv/range", encode_key_range(key, None), headers=REQUIRE_LEADER_HEADERS)
         except EtcdUnavailable, EtcdError:
             return False
         return True
-
-    async def health(self) -> bool:
-        """Return whether the member reports that it has a leader and can commit."""
-        import aiohttp
-
-        timeout = aiohttp.ClientTimeout(total=self._timeout_s)
-        try:
-            async with self._get_session().get(self.base_url + "/health", timeout=timeout) as response:
-                return bool(json.loads(await response.text()).get("health") == "true")
-        except TimeoutError, aiohttp.ClientError, OSError, ValueError:
-            return False
-
-    async def wait_healthy(self, deadline_s: float = 30.0) -> None:
-        """Wait until the member is healthy. Raise `EtcdUnavailable` after ``deadline_s`` seconds."""
-        loop = asyncio.get_running_loop()
-        end = loop.time() + deadline_s
-        while not await self.health():
-            if loop.time() > end:
-                raise EtcdUnavailable(f"{self.base_url} is not healthy after {deadline_s:g} s")
-            await asyncio.sleep(0.05)
 
 
 async def _iter_lines(content: aiohttp.StreamReader) -> AsyncGenerator[bytes]:

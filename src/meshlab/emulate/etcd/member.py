@@ -1,19 +1,19 @@
-"""Run an etcd member as a real process with TLS, routing its traffic through the emulated network (the fabric).
+"""Run an etcd member as a real process with TLS, routing its traffic through the emulated network.
 
-The process listens on internal ports of 127.0.0.1. The fabric relays etcd's standard ports at the machine's
-loopback address to them. etcd advertises that loopback address, so peers connect through the fabric.
+The process listens on internal ports of 127.0.0.1. The emulated network relays etcd's standard ports at the machine's
+loopback address to them. etcd advertises that loopback address, so peers connect through the emulated network.
 """
 
-import asyncio
 import shutil
 import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal, Protocol
+from typing import Literal
 
-from meshlab.emulate.etcd.client import EtcdClient, EtcdUnavailable
+from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.network.addresses import loopback
+from meshlab.emulate.network.emulated_network import EmulatedNetwork
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.processes import ChildProcess, ProcessTable
@@ -22,18 +22,6 @@ CLIENT_PORT = 2379
 PEER_PORT = 2380
 METRICS_PORT = 2381
 """Talos serves this port only if ``listen-metrics-urls`` is set."""
-
-
-class EtcdPortRelay(Protocol):
-    """The part of `Fabric` that exposes an internal port at a machine's address."""
-
-    async def expose(
-        self, machine: str, port: int, target: tuple[str, int], *, address: str | None = None
-    ) -> None: ...
-
-    async def withdraw(self, machine: str, port: int, *, address: str | None = None) -> None: ...
-
-    def reset_connections(self, machine: str, port: int) -> None: ...
 
 
 @dataclass(frozen=True)
@@ -64,17 +52,13 @@ class EtcdMember:
         The data directory. It is created on start and removed by :meth:`wipe`.
     client_tls, peer_tls
         Certificates for both server and client authentication, with the machine's addresses as SANs.
-    fabric
+    network
         Relays traffic from the machine's loopback address. If None, etcd listens there directly.
     flags
         Extra etcd flags without leading dashes, such as ``heartbeat-interval``.
     http_port
-        A further port at which the fabric exposes the client listener, for ``/metrics`` and ``/health``.
+        A further port at which the emulated network exposes the client listener, for ``/metrics`` and ``/health``.
 
-    Attributes
-    ----------
-    progress_interval
-        The watch progress notification interval, as a Go duration. Talos uses 5 s.
     """
 
     def __init__(
@@ -86,7 +70,7 @@ class EtcdMember:
         client_tls: TlsFiles,
         peer_tls: TlsFiles,
         processes: ProcessTable,
-        fabric: EtcdPortRelay | None = None,
+        network: EmulatedNetwork | None = None,
         log: Path | None = None,
         flags: Mapping[str, str] | None = None,
         http_port: int = CLIENT_PORT,
@@ -102,10 +86,9 @@ class EtcdMember:
         self.client_tls = client_tls
         self._peer_tls = peer_tls
         self._processes = processes
-        self._fabric = fabric
+        self._network = network
         self._flags = dict(flags or {})
         self._client_ports = sorted({CLIENT_PORT, http_port})
-        self.progress_interval = "5s"
         self._child: ChildProcess | None = None
 
     @property
@@ -118,26 +101,15 @@ class EtcdMember:
         """Whether the process is running. It may still be unhealthy."""
         return self._child is not None and self._child.running
 
-    @property
-    def pid(self) -> int | None:
-        """Process id while it runs."""
-        return self._child.pid if self._child is not None and self._child.running else None
-
-    @property
-    def has_data(self) -> bool:
-        """Whether the member has existing data, in which case etcd ignores the initial cluster flags."""
-        return (self.data_dir / "member").is_dir()
-
-    def client(self, local_addr: str | None = None, *, tls: TlsFiles | None = None) -> EtcdClient:
-        """A client of this member, by default with the member's own certificate."""
-        return EtcdClient(self.client_url, (tls or self.client_tls).client_context(), local_addr)
+    def client(self, local_addr: str | None = None) -> EtcdClient:
+        """A client of this member, with the member's own certificate."""
+        return EtcdClient(self.client_url, self.client_tls.client_context(), local_addr)
 
     async def start(
         self,
         initial_cluster: Mapping[str, str],
         *,
         state: Literal["new", "existing"] = "new",
-        token: str = "etcd-cluster",
     ) -> None:
         """Start the process and expose its ports, without waiting until it is healthy.
 
@@ -159,29 +131,29 @@ class EtcdMember:
             raise ValueError(f"initial cluster of etcd {self.name} must include {self.name}={self.peer_url}")
         client_address, peer_address, self._metrics_address = self._allocate_listen_addresses()
         self.data_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
-        argv = self._build_argv(initial_cluster, state, token, client_address, peer_address)
+        argv = self._build_argv(initial_cluster, state, client_address, peer_address)
         self._child = await self._processes.spawn(
             self.process_name, argv, env={"GOMAXPROCS": "2"}, log=self.log, machine=self.name
         )
-        if self._fabric is not None:
+        if self._network is not None:
             for port in self._client_ports:
-                await self._fabric.expose(self.name, port, client_address)
-            await self._fabric.expose(self.name, PEER_PORT, peer_address)
+                await self._network.expose(self.name, port, client_address)
+            await self._network.expose(self.name, PEER_PORT, peer_address)
         await self.set_metrics_exposed(True)
 
     async def set_metrics_exposed(self, exposed: bool) -> None:
         """Expose or withdraw the metrics port at the machine's address."""
-        if self._fabric is None:
+        if self._network is None:
             return
         if exposed and self.running:
-            await self._fabric.expose(self.name, METRICS_PORT, self._metrics_address)
+            await self._network.expose(self.name, METRICS_PORT, self._metrics_address)
         else:
-            await self._fabric.withdraw(self.name, METRICS_PORT)
-            self._fabric.reset_connections(self.name, METRICS_PORT)  # Prometheus keeps its connection
+            await self._network.withdraw(self.name, METRICS_PORT)
+            self._network.reset_connections(self.name, METRICS_PORT)  # Prometheus keeps its connection
 
     def _allocate_listen_addresses(self) -> tuple[tuple[str, int], tuple[str, int], tuple[str, int]]:
         metrics = ("127.0.0.1", free_port())
-        if self._fabric is None:
+        if self._network is None:
             return (self.host, CLIENT_PORT), (self.host, PEER_PORT), metrics
         return ("127.0.0.1", free_port()), ("127.0.0.1", free_port()), metrics
 
@@ -189,7 +161,6 @@ class EtcdMember:
         self,
         initial_cluster: Mapping[str, str],
         state: str,
-        token: str,
         client_address: tuple[str, int],
         peer_address: tuple[str, int],
     ) -> list[str]:
@@ -205,9 +176,9 @@ class EtcdMember:
             "initial-advertise-peer-urls": self.peer_url,
             "initial-cluster": ",".join(f"{name}={url}" for name, url in sorted(initial_cluster.items())),
             "initial-cluster-state": state,
-            "initial-cluster-token": token,
+            "initial-cluster-token": "etcd-cluster",
             "listen-metrics-urls": f"http://{self._metrics_address[0]}:{self._metrics_address[1]}",
-            progress_flag if has_stable_flags else f"experimental-{progress_flag}": self.progress_interval,
+            progress_flag if has_stable_flags else f"experimental-{progress_flag}": "5s",  # as on Talos
             "client-cert-auth": "true",
             "trusted-ca-file": str(self.client_tls.ca),
             "cert-file": str(self.client_tls.cert),
@@ -221,34 +192,6 @@ class EtcdMember:
         } | self._flags
         return [str(program), *(f"--{flag}={value}" for flag, value in flags.items())]
 
-    async def wait_healthy(self, deadline_s: float = 30.0) -> None:
-        """Wait until the member has a leader and can commit.
-
-        Raises
-        ------
-        EtcdUnavailable
-            The process exited or the wait timed out. The message includes the last log line.
-        """
-        async with self.client() as client:
-            health_task = asyncio.create_task(client.wait_healthy(deadline_s))
-            exit_task = asyncio.create_task(self._child.wait()) if self._child is not None else None
-            tasks = {health_task} if exit_task is None else {health_task, exit_task}
-            try:
-                await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-                if health_task.done() and health_task.exception() is None:
-                    return
-            finally:
-                for task in tasks:
-                    task.cancel()
-                await asyncio.gather(*tasks, return_exceptions=True)
-        raise EtcdUnavailable(
-            f"etcd {self.name} is not healthy; its log ends with: {self._read_last_log_line()}"
-        )
-
-    def _read_last_log_line(self) -> str:
-        lines = self.log.read_text(errors="replace").splitlines() if self.log.exists() else []
-        return lines[-1] if lines else "(nothing)"
-
     async def stop(self, grace_s: float = 10.0) -> None:
         """Stop the process gracefully, letting a leader transfer leadership, and withdraw its ports."""
         await self._processes.terminate(self.process_name, grace_s)
@@ -260,9 +203,9 @@ class EtcdMember:
         await self._withdraw()
 
     async def _withdraw(self) -> None:
-        if self._fabric is not None:
+        if self._network is not None:
             for port in (*self._client_ports, PEER_PORT):
-                await self._fabric.withdraw(self.name, port)
+                await self._network.withdraw(self.name, port)
         await self.set_metrics_exposed(False)
 
     def wipe(self) -> None:

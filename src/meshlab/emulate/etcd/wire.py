@@ -5,7 +5,7 @@ Bytes are encoded as base64 and 64-bit integers as strings. Fields with zero val
 
 import base64
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Any
 
 _UNAVAILABLE_CODES = frozenset({1, 4, 14})
 """gRPC CANCELLED, DEADLINE_EXCEEDED and UNAVAILABLE: no leader, a timeout, or a stopping member."""
@@ -34,109 +34,28 @@ class EtcdError(RuntimeError):
 
 
 class Compacted(EtcdError):
-    """The requested revision was compacted. ``revision`` is the oldest available one, or 0 if unknown."""
+    """The requested revision was compacted."""
 
-    def __init__(self, revision: int, message: str = "mvcc: required revision has been compacted") -> None:
-        super().__init__(_OUT_OF_RANGE, message)
-        self.revision = revision
+    def __init__(self) -> None:
+        super().__init__(_OUT_OF_RANGE, "mvcc: required revision has been compacted")
 
 
 @dataclass(frozen=True, slots=True)
 class KeyValue:
-    """One key at one revision; ``lease`` 0 means none."""
+    """A key and the revision of its last change. In a watch, the value of a deleted key is None."""
 
     key: bytes
-    value: bytes
-    create_revision: int
+    value: bytes | None
     mod_revision: int
-    version: int
-    lease: int
 
 
 @dataclass(frozen=True, slots=True)
 class RangeResult:
-    """The result of a range read. ``more`` is true if the limit truncated it; ``count`` is the total."""
+    """The result of a range read. ``count`` includes the keys beyond the limit."""
 
     kvs: list[KeyValue]
     revision: int
-    more: bool
     count: int
-
-
-@dataclass(frozen=True, slots=True)
-class Compare:
-    """A transaction condition that compares ``target`` of ``key`` with ``value``, using the operator ``result``."""
-
-    key: bytes
-    target: Literal["VERSION", "CREATE", "MOD", "VALUE", "LEASE"]
-    result: Literal["EQUAL", "GREATER", "LESS", "NOT_EQUAL"]
-    value: int | bytes
-
-    def as_json(self) -> dict[str, Any]:
-        field = {"CREATE": "create_revision", "MOD": "mod_revision"}.get(self.target, self.target.lower())
-        value = b64(self.value) if isinstance(self.value, bytes) else str(self.value)
-        return {"key": b64(self.key), "target": self.target, "result": self.result, field: value}
-
-
-@dataclass(frozen=True, slots=True)
-class Op:
-    """A transaction operation. Create one with :meth:`put`, :meth:`get` or :meth:`delete`."""
-
-    kind: Literal["put", "range", "delete_range"]
-    request: dict[str, Any]
-
-    @staticmethod
-    def put(key: bytes, value: bytes, *, lease: int = 0) -> Op:
-        """Write a key."""
-        return Op("put", encode_put(key, value, lease))
-
-    @staticmethod
-    def get(key: bytes, range_end: bytes | None = None, *, limit: int = 0, keys_only: bool = False) -> Op:
-        """Read a key, or the keys in [key, range_end)."""
-        return Op("range", encode_key_range(key, range_end) | {"limit": str(limit), "keys_only": keys_only})
-
-    @staticmethod
-    def delete(key: bytes, range_end: bytes | None = None) -> Op:
-        """Delete a key, or the keys in [key, range_end)."""
-        return Op("delete_range", encode_key_range(key, range_end))
-
-
-@dataclass(frozen=True, slots=True)
-class PutResponse:
-    """The result of a put in a transaction."""
-
-
-@dataclass(frozen=True, slots=True)
-class DeleteResponse:
-    """The number of keys that a delete in a transaction removed."""
-
-    deleted: int
-
-
-@dataclass(frozen=True, slots=True)
-class TxnResult:
-    """The result of a transaction, with one response per operation. ``succeeded`` means all conditions held."""
-
-    succeeded: bool
-    revision: int
-    responses: list[RangeResult | PutResponse | DeleteResponse]
-
-
-@dataclass(frozen=True, slots=True)
-class WatchEvent:
-    """One change of a key; a deletion has key and revision in ``kv``, the last value in ``prev_kv``."""
-
-    type: Literal["PUT", "DELETE"]
-    kv: KeyValue
-    prev_kv: KeyValue | None
-
-
-@dataclass(frozen=True, slots=True)
-class WatchBatch:
-    """Changes up to ``revision``. A batch without events is a progress notification."""
-
-    revision: int
-    events: list[WatchEvent]
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,19 +112,9 @@ def encode_key_range(key: bytes, range_end: bytes | None) -> dict[str, Any]:
     return key_range
 
 
-def encode_put(key: bytes, value: bytes, lease: int) -> dict[str, Any]:
-    return {"key": b64(key), "value": b64(value), "lease": str(lease)}
-
-
-def parse_key_value(data: dict[str, Any]) -> KeyValue:
-    return KeyValue(
-        base64.b64decode(data.get("key", "")),
-        base64.b64decode(data.get("value", "")),
-        int(data.get("create_revision", 0)),
-        int(data.get("mod_revision", 0)),
-        int(data.get("version", 0)),
-        int(data.get("lease", 0)),
-    )
+def parse_key_value(data: dict[str, Any], *, deleted: bool = False) -> KeyValue:
+    value = None if deleted else base64.b64decode(data.get("value", ""))
+    return KeyValue(base64.b64decode(data["key"]), value, int(data["mod_revision"]))
 
 
 def parse_revision(data: dict[str, Any]) -> int:
@@ -214,22 +123,7 @@ def parse_revision(data: dict[str, Any]) -> int:
 
 def parse_range_result(data: dict[str, Any]) -> RangeResult:
     kvs = [parse_key_value(kv) for kv in data.get("kvs", [])]
-    return RangeResult(kvs, parse_revision(data), bool(data.get("more", False)), int(data.get("count", 0)))
-
-
-def parse_txn_response(data: dict[str, Any]) -> RangeResult | PutResponse | DeleteResponse:
-    if "response_range" in data:
-        return parse_range_result(data["response_range"])
-    if "response_delete_range" in data:
-        return DeleteResponse(int(data["response_delete_range"].get("deleted", 0)))
-    return PutResponse()
-
-
-def parse_watch_event(data: dict[str, Any]) -> WatchEvent:
-    prev = data.get("prev_kv")
-    return WatchEvent(
-        data.get("type", "PUT"), parse_key_value(data["kv"]), parse_key_value(prev) if prev else None
-    )
+    return RangeResult(kvs, parse_revision(data), int(data.get("count", 0)))
 
 
 def parse_member(data: dict[str, Any]) -> EtcdMemberInfo:
@@ -244,7 +138,7 @@ def parse_member(data: dict[str, Any]) -> EtcdMemberInfo:
 
 def build_error(code: int, message: str) -> EtcdUnavailable | EtcdError:
     if code == _OUT_OF_RANGE and "compacted" in message:
-        return Compacted(0, message)
+        return Compacted()
     if code in _UNAVAILABLE_CODES:
         return EtcdUnavailable(message)
     return EtcdError(code, message)

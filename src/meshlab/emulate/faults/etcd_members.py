@@ -38,7 +38,7 @@ async def raise_nospace_alarm(cluster: EmulatedCluster, request: FaultRequest) -
         await client.arm(Alarm((await client.status()).member_id, "NOSPACE"))
     except (EtcdUnavailable, EtcdError) as error:
         raise MeshlabError(f"could not raise the NOSPACE alarm on {name}: {error}") from None
-    return InjectedFault((name,), f"{name} refuses writes: NOSPACE", partial(_disarm, cluster))
+    return InjectedFault((name,), f"{name} refuses writes: NOSPACE", partial(_clear_alarms, cluster))
 
 
 async def remove_member(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
@@ -232,7 +232,7 @@ async def _wipe_and_rejoin(machine: Any, *, bootstrap: bool = False) -> None:
         machine.etcd.start()
 
 
-async def _disarm(cluster: EmulatedCluster) -> None:
+async def _clear_alarms(cluster: EmulatedCluster) -> None:
     """Clear all alarms, retrying until there is a quorum, because machines may still be booting."""
     while True:
         try:

@@ -25,7 +25,7 @@ from meshlab.emulate.faults.interface import (
     require_name,
     require_powered_machine,
 )
-from meshlab.emulate.network.fabric import OUTSIDE, LinkPolicy
+from meshlab.emulate.network.emulated_network import OUTSIDE, LinkPolicy
 from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.model import Discovery, MeshlabError, Orchestrator, RaftGroup
 from meshlab.model.components import Service, Workload
@@ -255,8 +255,8 @@ class ClusterFaultInjector:
             policies[OUTSIDE, machine.name] = policies[machine.name, OUTSIDE] = LinkPolicy()
         for (source, target), policy in policies.items():
             policy = replace(policy, cut=True) if paused_machines & {source, target} else policy
-            if self.cluster.fabric.link(source, target) != policy:
-                self.cluster.fabric.set_link(source, target, policy)
+            if self.cluster.network.link(source, target) != policy:
+                self.cluster.network.set_link(source, target, policy)
 
     async def _heal(self, name: str | None) -> str:
         if name is not None:

@@ -112,7 +112,7 @@ async def set_api_fault_seed(cluster: EmulatedCluster, request: FaultRequest) ->
 
 async def set_power(cluster: EmulatedCluster, name: str, *, powered: bool) -> None:
     """Power a machine and its network links on or off."""
-    cluster.fabric.power(name, powered)
+    cluster.network.power(name, powered)
     machine = cluster.site.machines.get(name)
     if machine is not None:
         await (machine.power_on() if powered else machine.power_off())

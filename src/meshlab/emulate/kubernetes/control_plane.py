@@ -2,7 +2,7 @@
 
 from typing import Protocol
 
-from meshlab.emulate.etcd.member import EtcdPortRelay
+from meshlab.emulate.etcd.member import EmulatedNetwork
 from meshlab.emulate.kubernetes.client.client import BalancerTimes, KubeClient
 from meshlab.emulate.kubernetes.controllers.managers import EmulatedManagers, ManagerTimes
 from meshlab.emulate.kubernetes.server.credentials import (
@@ -64,32 +64,32 @@ class ControlPlane:
         The API server, which is exposed on port 6443 of the machine.
     managers
         The controller manager and scheduler.
-    fabric
-        The emulated network, which forwards ports on the machine's address to internal ports.
+    network
+        Forwards ports on the machine's address to internal ports.
     """
 
     def __init__(
-        self, name: str, server: ApiServerComponent, managers: ControlPlaneComponent, fabric: EtcdPortRelay
+        self, name: str, server: ApiServerComponent, managers: ControlPlaneComponent, network: EmulatedNetwork
     ) -> None:
         self._name = name
         self._server = server
         self._managers = managers
-        self._fabric = fabric
+        self._network = network
 
     async def start(self) -> None:
         """Start all components. The managers retry until the API server is reachable."""
         await self._server.start()
-        await self._fabric.expose(self._name, API_PORT, ("127.0.0.1", self._server.port))
+        await self._network.expose(self._name, API_PORT, ("127.0.0.1", self._server.port))
         await self._managers.start()
 
     async def stop(self) -> None:
         """Stop the managers, then the API server."""
         await self._managers.stop()
-        await self._fabric.withdraw(self._name, API_PORT)
+        await self._network.withdraw(self._name, API_PORT)
         await self._server.stop()
 
     async def kill(self) -> None:
         """Kill all components to simulate a power loss."""
         await self._managers.kill()
-        await self._fabric.withdraw(self._name, API_PORT)
+        await self._network.withdraw(self._name, API_PORT)
         await self._server.kill()

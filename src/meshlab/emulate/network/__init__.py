@@ -1,4 +1,4 @@
-"""The emulated network: loopback TCP relays with latency, loss, rate limits and partitions.
+"""The emulated network: loopback TCP relays with latency, loss and partitions.
 
-Start reading at `fabric`.
+Start reading at `emulated_network`.
 """

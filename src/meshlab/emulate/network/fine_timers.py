@@ -6,20 +6,15 @@ The event loop waits in epoll, which has millisecond timeouts. On Linux, one tim
 
 import asyncio
 import contextlib
-import ctypes
 import heapq
 import os
-import sys
+import time
 import weakref
 from collections.abc import Callable
-from functools import cache
 from pathlib import Path
 from typing import Protocol
 
-_CLOCK_MONOTONIC = 1
-_TFD_NONBLOCK = 0o4000
-_TFD_CLOEXEC = 0o2000000
-_TFD_TIMER_ABSTIME = 1
+_HAS_TIMERFD = hasattr(os, "timerfd_create")
 _MIN_SWEEP_SIZE = 128
 FINE_TOLERANCE_S = 2e-5
 COARSE_TOLERANCE_S = 5e-4
@@ -43,10 +38,6 @@ class TimerHandle(Protocol):
     def cancel(self) -> None: ...
 
 
-class _ITimerSpec(ctypes.Structure):
-    _fields_ = (("interval", ctypes.c_long * 2), ("value", ctypes.c_long * 2))
-
-
 class _Timer:
     """A scheduled callback."""
 
@@ -65,12 +56,9 @@ class _Timer:
 class FineTimers:
     """The timers of one event loop. They share a timerfd, which is closed when the loop is garbage collected."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, libc: ctypes.CDLL) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = weakref.ref(loop)
-        self._settime = libc.timerfd_settime
-        self._descriptor = libc.timerfd_create(_CLOCK_MONOTONIC, _TFD_NONBLOCK | _TFD_CLOEXEC)
-        if self._descriptor < 0:
-            raise OSError(ctypes.get_errno(), "timerfd_create")
+        self._descriptor = os.timerfd_create(time.CLOCK_MONOTONIC, flags=os.TFD_NONBLOCK)
         self._heap: list[tuple[float, int, _Timer]] = []
         """Entries are (deadline, sequence number that breaks ties, timer)."""
         self._count = 0
@@ -97,10 +85,10 @@ class FineTimers:
         if not self._heap or self._heap[0][0] == self._armed_deadline:
             return
         self._armed_deadline = self._heap[0][0]
-        # An all-zero time would disarm the timerfd.
-        seconds, fraction = divmod(max(self._armed_deadline, 1e-9), 1.0)
-        spec = _ITimerSpec((0, 0), (int(seconds), min(max(1, int(fraction * 1e9)), 999_999_999)))
-        self._settime(self._descriptor, _TFD_TIMER_ABSTIME, ctypes.byref(spec), None)
+        # A time of zero would stop the timer.
+        os.timerfd_settime(
+            self._descriptor, flags=os.TFD_TIMER_ABSTIME, initial=max(self._armed_deadline, 1e-9)
+        )
 
     def _run(self) -> None:
         with contextlib.suppress(BlockingIOError):
@@ -120,25 +108,15 @@ _timers_by_loop: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, FineTimers
 )
 
 
-@cache
-def _libc() -> ctypes.CDLL | None:
-    """Return the C library if it supports timerfd, else None."""
-    if not sys.platform.startswith("linux"):
-        return None
-    libc = ctypes.CDLL(None, use_errno=True)
-    return libc if hasattr(libc, "timerfd_create") else None
-
-
 def call_at(loop: asyncio.AbstractEventLoop, when: float, callback: Callable[[], None]) -> TimerHandle:
     """Schedule a callback at `when` on the loop's clock, using the most precise timer available."""
-    libc = _libc()
-    if libc is None:
+    if not _HAS_TIMERFD:
         return loop.call_at(when, callback)
     if loop not in _timers_by_loop:
-        _timers_by_loop[loop] = FineTimers(loop, libc)
+        _timers_by_loop[loop] = FineTimers(loop)
     return _timers_by_loop[loop].call_at(when, callback)
 
 
 def get_tolerance_s() -> float:
     """Return how early a deadline may count as reached on this platform."""
-    return COARSE_TOLERANCE_S if _libc() is None else FINE_TOLERANCE_S
+    return FINE_TOLERANCE_S if _HAS_TIMERFD else COARSE_TOLERANCE_S

@@ -1,17 +1,13 @@
 """Relay the HTTP responses and WebSockets of a backend, for the proxies of the emulated API server and Omni."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
+import ssl
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    import ssl
-
-    import aiohttp
-    from aiohttp import web
+import aiohttp
+from aiohttp import web
 
 
 async def relay_response(
@@ -44,9 +40,6 @@ async def proxy_websocket(
     aiohttp.ClientError, OSError
         The upstream is unreachable. No response has been sent to the caller yet.
     """
-    import aiohttp
-    from aiohttp import web
-
     protocols = [
         word.strip() for word in request.headers.get("Sec-WebSocket-Protocol", "").split(",") if word
     ]

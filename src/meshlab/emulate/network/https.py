@@ -4,20 +4,16 @@ aiohttp's sites leave two kinds open: a connection that is still in its TLS hand
 not answer the TLS shutdown. This server therefore ends its connections at the TCP level.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
 import ssl
 import weakref
-from typing import TYPE_CHECKING
+
+from aiohttp import web
 
 from meshlab.live.key_pair import load_key_pair
 from meshlab.live.listener import SocketListener, attach_protocol
-
-if TYPE_CHECKING:
-    from aiohttp import web
 
 _GRACE_S = 0.5
 """How long requests in progress may take after the server has stopped listening."""
@@ -50,8 +46,6 @@ class HttpsServer:
         cls, application: web.Application, listening_socket: socket.socket, tls: ssl.SSLContext
     ) -> HttpsServer:
         """Start serving. A request's handler is cancelled when its client disconnects."""
-        from aiohttp import web
-
         runner = web.AppRunner(
             application, access_log=None, handler_cancellation=True, shutdown_timeout=_GRACE_S
         )

@@ -22,6 +22,8 @@ RTO_MAX_S = 120.0
 TCP_TIMEOUT_S = 924.6
 """Linux: a connection whose bytes stay unacknowledged is dropped after 15 retransmissions (tcp_retries2)."""
 SEGMENT_BYTES = 1448
+
+_CHUNK_BYTES = 1 << 18
 _HIGH_WATERMARK_BYTES = 4 << 20
 _LOW_WATERMARK_BYTES = 1 << 20
 """In-flight bytes at which a sender is paused and resumed. These approximate kernel socket buffers."""
@@ -40,8 +42,6 @@ class LinkPolicy:
     loss
         Probability that a segment (1448 bytes) is lost. It then arrives after a retransmission timeout
         (200 ms + round trip), doubled for each further loss of the same segment.
-    rate_bps
-        Bits per second, shared by all connections of the link. None is unlimited.
     cut
         Whether all traffic is silently dropped.
     largest_bytes
@@ -56,7 +56,6 @@ class LinkPolicy:
     delay_s: float = 0.0
     jitter_s: float = 0.0
     loss: float = 0.0
-    rate_bps: float | None = None
     cut: bool = False
     largest_bytes: float = math.inf
 
@@ -65,13 +64,6 @@ class LinkPolicy:
             raise ValueError("link delay and jitter must not be negative")
         if not 0 <= self.loss < 1:
             raise ValueError(f"link loss must be a probability below 1, got {self.loss}")
-        if self.rate_bps is not None and self.rate_bps <= 0:
-            raise ValueError(f"link rate must be above 0 bits per second, got {self.rate_bps}")
-
-    @property
-    def neutral(self) -> bool:
-        """Whether the policy has no impairments."""
-        return self == _NEUTRAL_POLICY
 
 
 _NEUTRAL_POLICY = LinkPolicy()
@@ -80,9 +72,7 @@ _NEUTRAL_POLICY = LinkPolicy()
 class DirectedLink:
     """One direction between two machines, and the pipes that currently use it."""
 
-    def __init__(self, source: str, target: str, random: Random) -> None:
-        self.source = source
-        self.target = target
+    def __init__(self, random: Random) -> None:
         self.policy = _NEUTRAL_POLICY
         self.unimpaired = True
         self.pipes: set[Pipe] = set()
@@ -90,7 +80,6 @@ class DirectedLink:
         """Whether a machine at either end is powered off."""
         self._cut_at = math.inf
         self._random = random
-        self._busy_until = 0.0
 
     @property
     def passable(self) -> bool:
@@ -106,7 +95,7 @@ class DirectedLink:
         previous_state = self.passable, self.policy.largest_bytes
         self.policy = self.policy if policy is None else policy
         self._down = self._down if down is None else down
-        self.unimpaired = self.policy.neutral and not self._down
+        self.unimpaired = self.policy == _NEUTRAL_POLICY and not self._down
         if not self.policy.cut:
             self._cut_at = math.inf
         elif math.isinf(self._cut_at):
@@ -140,19 +129,6 @@ class DirectedLink:
     def sample_loss(self) -> bool:
         """Draw whether a single packet, such as a SYN, is lost."""
         return self.policy.loss > 0 and self._random.random() < self.policy.loss
-
-    def reserve_bandwidth(self, now: float, size: int) -> float:
-        """Occupy the link for ``size`` bytes and return the time at which transmission finishes."""
-        rate = self.policy.rate_bps
-        if rate is None:
-            return now
-        self._busy_until = max(now, self._busy_until) + size * 8 / rate
-        return self._busy_until
-
-    def get_chunk_bytes(self) -> int:
-        """Return the chunk size for splitting bursts: 10 ms of bandwidth, so that slow links deliver smoothly."""
-        rate = self.policy.rate_bps
-        return 1 << 18 if rate is None else int(min(1 << 16, max(SEGMENT_BYTES, rate / 8 * 0.01)))
 
 
 StreamEnd = Literal["eof", "reset"]
@@ -189,7 +165,6 @@ class Pipe:
         on_timeout: Callable[[], None],
     ) -> None:
         self.link = link
-        self.delivered_bytes = 0
         self._reverse = reverse
         self._pause = pause
         self._on_timeout = on_timeout
@@ -223,9 +198,8 @@ class Pipe:
         if self.link.unimpaired and not self._chunks and self._output is not None:
             self._write(self._output, data)
             return
-        chunk_bytes = self.link.get_chunk_bytes()
-        for i in range(0, len(data), chunk_bytes):
-            self._enqueue(data[i : i + chunk_bytes])
+        for i in range(0, len(data), _CHUNK_BYTES):
+            self._enqueue(data[i : i + _CHUNK_BYTES])
         self._arm()
         self._throttle()
 
@@ -233,7 +207,6 @@ class Pipe:
         """Write to the receiver, unless it is closing."""
         if not output.is_closing():
             output.write(data)
-            self.delivered_bytes += len(data)
 
     def feed_end(self, stream_end: StreamEnd) -> None:
         """Queue an EOF or reset behind the pending data."""
@@ -244,7 +217,7 @@ class Pipe:
     def _enqueue(self, content: bytes | StreamEnd) -> None:
         now = self._loop.time()
         size = len(content) if isinstance(content, bytes) else 0
-        departed_at = self.link.reserve_bandwidth(now, size)
+        departed_at = now
         if size:
             departed_at += self.link.sample_retransmission_delay_s(size, self._round_trip_s())
         self._last_due = max(departed_at + self.link.sample_delay_s(), self._last_due)

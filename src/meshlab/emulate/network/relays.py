@@ -8,40 +8,27 @@ import asyncio
 import contextlib
 import socket
 import struct
-import time
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable
 
 from meshlab.emulate.network.links import DirectedLink, Pipe, StreamEnd
-from meshlab.emulate.network.sockets import connect_from
 from meshlab.live.listener import attach_protocol
 
 SYN_RETRIES_S = (1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0)
 """Linux's SYN retransmission intervals. The connection attempt times out after the last one."""
 
-
-@dataclass(frozen=True)
-class Flow:
-    """The endpoints and byte counts of a relayed connection. `opened` is a Unix time."""
-
-    source: str
-    target: str
-    address: str
-    port: int
-    sent_bytes: int
-    received_bytes: int
-    opened: float
-    established: bool
+Connect = Callable[[], Awaitable[socket.socket]]
+"""Connects to the internal server. Raises `OSError` if its port has been withdrawn."""
 
 
 class RelaySocket(asyncio.Protocol):
-    """One socket of a relay."""
+    """One socket of a relay. The relay sets the pipes from and to it."""
+
+    outgoing: Pipe
+    incoming: Pipe
 
     def __init__(self, relay: Relay) -> None:
         self.relay = relay
         self.transport: asyncio.Transport | None = None
-        self.outgoing: Pipe | None = None
-        self.incoming: Pipe | None = None
         self.eof_delivered = False
         """Whether this socket's EOF has crossed the link to the other side."""
 
@@ -53,14 +40,12 @@ class RelaySocket(asyncio.Protocol):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def data_received(self, data: bytes) -> None:
-        if self.outgoing is not None:
-            self.outgoing.feed(data)
+        self.outgoing.feed(data)
 
     def eof_received(self) -> bool:
         if self.relay.is_abandoned(self):
             return False
-        if self.outgoing is not None:
-            self.outgoing.feed_end("eof")
+        self.outgoing.feed_end("eof")
         return True
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -68,12 +53,10 @@ class RelaySocket(asyncio.Protocol):
         self.relay.on_connection_lost(self, exc)
 
     def pause_writing(self) -> None:
-        if self.incoming is not None:
-            self.incoming.block(True)
+        self.incoming.block(True)
 
     def resume_writing(self) -> None:
-        if self.incoming is not None:
-            self.incoming.block(False)
+        self.incoming.block(False)
 
     def set_reading_paused(self, paused: bool) -> None:
         if self.transport is None or self.transport.is_closing():
@@ -94,102 +77,53 @@ class RelaySocket(asyncio.Protocol):
 
 
 class Relay:
-    """A connection to an exposed port.
-
-    Parameters
-    ----------
-    locate
-        Maps the (client, server) socket addresses to the source machine.
-    links
-        Maps (source, target) to the forward and reverse links.
-    dial
-        Maps a source to the internal server's address and the local address to connect from.
-        Returns None if the port has been withdrawn.
-    on_start, on_end
-        Called when the connection is accepted and when it closes.
-    """
+    """A connection from the machine `source` to an exposed port of `target`, over the links of both directions."""
 
     def __init__(
-        self,
-        target: str,
-        address: str,
-        port: int,
-        *,
-        locate: Callable[[tuple[str, int], tuple[str, int]], str],
-        links: Callable[[str, str], tuple[DirectedLink, DirectedLink]],
-        dial: Callable[[str], tuple[tuple[str, int], str | None] | None],
-        on_start: Callable[[Relay], None],
-        on_end: Callable[[Relay], None],
+        self, source: str, target: str, port: int, forward: DirectedLink, reverse: DirectedLink
     ) -> None:
-        self.source = "outside"
+        self.source = source
         self.target = target
-        self.address = address
         self.port = port
-        self.opened = time.time()
         self.established = False
         self.client = RelaySocket(self)
         self.server = RelaySocket(self)
-        self.forward: Pipe | None = None
-        self.reverse: Pipe | None = None
-        self._locate = locate
-        self._links = links
-        self._dial = dial
-        self._on_start = on_start
-        self._on_end = on_end
-        self._task: asyncio.Task[None] | None = None
-        self._closed = asyncio.Event()
-        self._awaiting_syn_retry = False
-        self._severed = False
-
-    def flow(self) -> Flow:
-        """Return the connection's current statistics."""
-        sent = self.forward.delivered_bytes if self.forward is not None else 0
-        received = self.reverse.delivered_bytes if self.reverse is not None else 0
-        return Flow(
-            self.source, self.target, self.address, self.port, sent, received, self.opened, self.established
-        )
-
-    async def serve(self, client_socket: socket.socket, peer: tuple[str, int]) -> None:
-        """Relay an accepted connection until both sockets are closed."""
-        self._task = asyncio.current_task()
-        local_address = client_socket.getsockname()
-        self.source = self._locate((peer[0], peer[1]), (local_address[0], local_address[1]))
-        forward, reverse = self._links(self.source, self.target)
         self.forward = Pipe(forward, reverse, self.client.set_reading_paused, self.client.reset)
         self.reverse = Pipe(reverse, forward, self.server.set_reading_paused, self.server.reset)
         self.client.outgoing = self.server.incoming = self.forward
         self.server.outgoing = self.client.incoming = self.reverse
-        self._on_start(self)
+        self._task: asyncio.Task[None] | None = None
+        self._closed = asyncio.Event()
+        self._awaiting_syn_retry = False
+        self.severed = False
+        """Whether one side was dropped without notifying the other."""
+
+    async def serve(self, client_socket: socket.socket, connect: Connect) -> None:
+        """Relay an accepted connection until both sockets are closed."""
+        self._task = asyncio.current_task()
         try:
             client = await attach_protocol(client_socket, self.client)
-            await self._open(client, forward, reverse)
+            await self._open(client, connect)
             await self._closed.wait()
         finally:
             self._closed.set()
             self.forward.close()
             self.reverse.close()
             self.reset()
-            self._on_end(self)
 
-    async def _open(self, client: asyncio.Transport, forward: DirectedLink, reverse: DirectedLink) -> None:
+    async def _open(self, client: asyncio.Transport, connect: Connect) -> None:
         """Emulate the TCP handshake, including SYN retries, then connect to the internal server."""
-        if not await self._emulate_handshake(forward, reverse):
+        if not await self._emulate_handshake(self.forward.link, self.reverse.link):
             self.client.reset()
             return
-        route = self._dial(self.source)
-        if route is None:
-            self.client.reset()
-            return
-        (host, port), source_address = route
         try:
-            server = await attach_protocol(await connect_from(host, port, source_address), self.server)
+            server = await attach_protocol(await connect(), self.server)
         except OSError:
             self.client.reset()
             return
         if self.client.transport is None:
             self.server.reset()
             return
-        assert self.forward is not None and self.reverse is not None
         self.established = True
         self.reverse.connect(client, self._make_stream_end_handler(self.client, self.server))
         self.forward.connect(server, self._make_stream_end_handler(self.server, self.client))
@@ -241,30 +175,24 @@ class Relay:
 
     def on_connection_lost(self, side: RelaySocket, exc: Exception | None) -> None:
         """Propagate a socket's closure to the other side through the link."""
-        if side.incoming is not None:
-            side.incoming.close()
+        side.incoming.close()
         if self._closed.is_set():
             return
         if side is self.client and not self.established and self._task is not None:
             self._task.cancel()
         if self.client.transport is None and self.server.transport is None:
             self._closed.set()
-        elif side.outgoing is not None and not self._severed:
+        elif not self.severed:
             side.outgoing.feed_end("reset" if exc is not None or not side.eof_delivered else "eof")
 
     def sever(self, machine: str) -> None:
         """Drop the side on a machine that lost power, without notifying the other side."""
         if not self.established and machine != self.source:
             return  # The client keeps retrying the handshake.
-        self._severed = True
+        self.severed = True
         for side, side_machine in ((self.client, self.source), (self.server, self.target)):
             if side_machine == machine:
                 side.reset()
-
-    @property
-    def severed(self) -> bool:
-        """Whether one side was dropped without notifying the other."""
-        return self._severed
 
     def reset(self) -> None:
         """Reset both sockets."""

@@ -10,6 +10,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+import aiohttp
+from aiohttp import web
 from yarl import URL
 
 from meshlab.emulate.jwt import JwtSigner
@@ -26,9 +28,6 @@ from meshlab.live.talos import pki
 
 if TYPE_CHECKING:
     import ssl
-
-    import aiohttp
-    from aiohttp import web
 
     from meshlab.live.talos.secrets_bundle import SecretsBundle
 
@@ -116,7 +115,6 @@ class KubernetesProxy:
             self._session = None
 
     async def _handle(self, request: web.Request) -> web.StreamResponse:
-        from aiohttp import web
 
         scheme, _, token = request.headers.get("Authorization", "").partition(" ")
         claims = self._get_signer().verify(token) if scheme == "Bearer" else {}
@@ -138,8 +136,6 @@ class KubernetesProxy:
         self, cluster: str, method: str, path: str, body: Mapping[str, Any] | None = None
     ) -> tuple[int, dict[str, Any]]:
         """Send Omni's own request to the first responsive API server. Return status and body; 503 if none responds."""
-        import aiohttp
-
         backend = self._get_backend(cluster)
         content_type = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"Content-Type": content_type}
@@ -166,9 +162,6 @@ class KubernetesProxy:
 
         A server that times out is tried last afterwards, because Omni's load balancer would exclude it.
         """
-        import aiohttp
-        from aiohttp import web
-
         body = await request.read()
         attempts = [
             (address, CONNECT_TIMEOUT_S)
@@ -213,7 +206,6 @@ class KubernetesProxy:
         return web.Response(status=502, text="proxy error")
 
     def _get_session(self) -> aiohttp.ClientSession:
-        import aiohttp
 
         if self._session is None:
             self._session = create_client_session(

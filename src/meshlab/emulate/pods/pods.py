@@ -1,6 +1,6 @@
 """The pod runtime of the emulated kubelets.
 
-Containers run as local processes. The fabric, which is the emulated network, exposes their ports at the pod's
+Containers run as local processes. The emulated network exposes their ports at the pod's
 address. A pod key is ``namespace/name``.
 """
 
@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.fabric import Fabric
+from meshlab.emulate.network.emulated_network import EmulatedNetwork
 from meshlab.emulate.pods.commands import ExecResult, run_init_container
 from meshlab.emulate.pods.confinement import check_seccomp, check_volume_permissions
 from meshlab.emulate.pods.containers import Backoff, Container, ContainerContext
@@ -74,7 +74,7 @@ class LocalPodRuntime:
         The cluster address of each machine.
     state_dir
         Holds each pod's configuration, logs and ``emptyDir`` volumes until the pod stops.
-    network
+    pod_network
         The pod CIDR. Each pod name gets its own address.
     chain_speed
         The speed-up factor for chain node startup and sync.
@@ -84,22 +84,22 @@ class LocalPodRuntime:
 
     def __init__(
         self,
-        fabric: Fabric,
+        network: EmulatedNetwork,
         processes: ProcessTable,
         state_dir: Path,
         machines: Mapping[str, str],
         *,
-        network: str = "10.244.0.0/16",
+        pod_network: str = "10.244.0.0/16",
         chain_speed: float = 60.0,
         cloud: Callable[[str], Mapping[str, str]] = lambda machine: {},
         backoff: Backoff | None = None,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
-        self._fabric = fabric
+        self._network = network
         self._processes = processes
         self._folder = state_dir / "pods"
         self._machines = dict(machines)
-        self._addresses = PodAddresses(network, machines.values())
+        self._addresses = PodAddresses(pod_network, machines.values())
         self._chain_speed = chain_speed
         self._cloud = cloud
         self._backoff = backoff if backoff is not None else Backoff()
@@ -187,7 +187,7 @@ class LocalPodRuntime:
     ) -> ContainerContext:
         async def expose(ports: dict[int, int]) -> None:
             for port, internal_port in ports.items():
-                await self._fabric.expose(
+                await self._network.expose(
                     entry.machine, port, ("127.0.0.1", internal_port), address=entry.loopback_address
                 )
                 entry.ports.add(port)
@@ -246,14 +246,14 @@ class LocalPodRuntime:
             return
         await asyncio.gather(*(container.stop(grace_s) for container in entry.containers))
         for port in entry.ports:
-            await self._fabric.withdraw(machine, port, address=entry.loopback_address)
+            await self._network.withdraw(machine, port, address=entry.loopback_address)
         shutil.rmtree(entry.folder, ignore_errors=True)
         self._pods.pop(pod_key, None)
 
     async def lose_power(self, machine: str) -> None:
         """Kill and remove all pods of a machine, keeping their persistent volumes.
 
-        Power the machine off in the fabric first, so that peers do not see connections close.
+        Power the machine off in the emulated network first, so that peers do not see connections close.
         """
         keys = [key for key, entry in self._pods.items() if entry.machine == machine]
         await asyncio.gather(*(self.stop(machine, key, 0.0) for key in keys))

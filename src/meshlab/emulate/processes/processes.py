@@ -23,7 +23,7 @@ _START_TOLERANCE_S = 1.0
 
 
 class ProcessAttribution(Protocol):
-    """The part of `Fabric` that maps processes to machines."""
+    """The part of `EmulatedNetwork` that maps processes to machines."""
 
     def register_process(self, pid: int, machine: str) -> None: ...
 
@@ -170,49 +170,34 @@ class ProcessTable:
         OSError
             The program cannot be started.
         """
-        # Shield the spawn, so that cancellation cannot leave a child started but unregistered.
-        return await asyncio.shield(self._spawn(name, argv, env, log, machine, cwd, hostname))
-
-    async def _spawn(
-        self,
-        name: str,
-        argv: Sequence[str],
-        env: Mapping[str, str] | None,
-        log: Path,
-        machine: str | None,
-        cwd: Path | None,
-        hostname: str | None,
-    ) -> ChildProcess:
         if name in self._starting_names or self._get_running(name) is not None:
             raise RuntimeError(f"process {name} is already running")
-        self._starting_names.add(name)
-        try:
-            return await self._start_and_register(name, argv, env, log, machine, cwd, hostname)
-        finally:
-            self._starting_names.discard(name)
 
-    async def _start_and_register(
-        self,
-        name: str,
-        argv: Sequence[str],
-        env: Mapping[str, str] | None,
-        log: Path,
-        machine: str | None,
-        cwd: Path | None,
-        hostname: str | None,
+        async def start() -> ChildProcess:
+            try:
+                log.parent.mkdir(parents=True, exist_ok=True)
+                with log.open("ab") as output:
+                    process = await asyncio.create_subprocess_exec(
+                        *argv,
+                        stdin=asyncio.subprocess.DEVNULL,
+                        stdout=output,
+                        stderr=output,
+                        env=None if env is None else dict(env),
+                        cwd=cwd,
+                        process_group=0,
+                        preexec_fn=_make_preexec_fn(hostname),
+                    )
+                return self._register(name, process, log, machine)
+            finally:
+                self._starting_names.discard(name)
+
+        self._starting_names.add(name)
+        # Shield the start, so that cancellation cannot leave a child started but unregistered.
+        return await asyncio.shield(start())
+
+    def _register(
+        self, name: str, process: asyncio.subprocess.Process, log: Path, machine: str | None
     ) -> ChildProcess:
-        log.parent.mkdir(parents=True, exist_ok=True)
-        with log.open("ab") as output:
-            process = await asyncio.create_subprocess_exec(
-                *argv,
-                stdin=asyncio.subprocess.DEVNULL,
-                stdout=output,
-                stderr=output,
-                env=None if env is None else dict(env),
-                cwd=cwd,
-                process_group=0,
-                preexec_fn=_make_preexec_fn(hostname),
-            )
         if self._ownership is not None and machine is not None:
             self._ownership.register_process(process.pid, machine)
         child = ChildProcess(name, process, log, machine)

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from meshlab.emulate.cosi.store import ResourceStore
     from meshlab.emulate.etcd.client import EtcdClient
-    from meshlab.emulate.etcd.member import EtcdPortRelay
+    from meshlab.emulate.network.emulated_network import EmulatedNetwork
     from meshlab.emulate.talos.log import EventLog, KernelLog, ServiceTable
     from meshlab.emulate.talos.request import LifecycleRequest
     from meshlab.live.secret import Secret
@@ -247,7 +247,7 @@ class Site:
     join
         Registers a machine with Omni. Takes the machine, URL and join token; returns the SideroLink address.
     exposure
-        The fabric that forwards machine addresses to internal ports. If None, machines bind their addresses directly.
+        The network that forwards machine addresses to internal ports. If None, machines bind their addresses directly.
     planned_addresses
         The addresses of all machines in the spec, whether or not they currently exist.
     etcd_membership
@@ -258,7 +258,7 @@ class Site:
     hooks: MachineHooks
     discovery: DiscoveryService = field(default_factory=DiscoveryService)
     timings: Timings = field(default_factory=Timings)
-    exposure: EtcdPortRelay | None = None
+    exposure: EmulatedNetwork | None = None
     reachable_by: Callable[[str, str], bool] = lambda source, target: True
     api_faults: ApiFaultInjector = field(default_factory=ApiFaultInjector)
     on_shutdown: Callable[[MachineProtocol], None] = lambda machine: None

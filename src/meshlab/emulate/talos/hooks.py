@@ -47,7 +47,7 @@ from meshlab.emulate.kubernetes.upstream.managers import (
 from meshlab.emulate.kubernetes.upstream.server import ApiServerProcess, EtcdAccess
 from meshlab.emulate.kubernetes.upstream.static_pod import StaticPod
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.fabric import Fabric
+from meshlab.emulate.network.emulated_network import EmulatedNetwork
 from meshlab.emulate.pods.pods import LocalPodRuntime
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.processes.tasks import cancel_and_wait
@@ -91,7 +91,7 @@ class ClusterHooks:
 
     def __init__(
         self,
-        fabric: Fabric,
+        network: EmulatedNetwork,
         processes: ProcessTable,
         pods: LocalPodRuntime,
         *,
@@ -100,7 +100,7 @@ class ClusterHooks:
         extra_manifests: Sequence[Object] = (),
     ) -> None:
         self._extra_manifests = extra_manifests
-        self._fabric = fabric
+        self._network = network
         self._processes = processes
         self._pods = pods
         self._service_network = service_network
@@ -112,7 +112,7 @@ class ClusterHooks:
         self._manifest_tasks: dict[str, asyncio.Task[None]] = {}
         self._kubelets: dict[str, Kubelet] = {}
         self._in_cluster_proxies: dict[str, InClusterProxy] = {}
-        self._networks: dict[str, PodNetwork] = {}
+        self._pod_networks: dict[str, PodNetwork] = {}
         self._node_controllers: dict[str, NodeApplyController] = {}
         self._node_certificates: dict[str, CertificateAndKey] = {}
         # Choose once, because real and emulated servers store objects in etcd in different formats.
@@ -135,7 +135,7 @@ class ClusterHooks:
             client_tls=tls,
             peer_tls=tls,
             processes=self._processes,
-            fabric=self._fabric,
+            network=self._network,
             log=self.get_etcd_log_path(machine),
             flags=machine.etcd.flags,
             http_port=get_minor(machine.talos_version).etcd_http_port,
@@ -185,7 +185,7 @@ class ClusterHooks:
         tls = self._build_control_plane_tls(machine)
         server = self._create_api_server(machine, tls.serving)
         control_plane = ControlPlane(
-            machine.name, server, self._create_managers(machine, server, tls), self._fabric
+            machine.name, server, self._create_managers(machine, server, tls), self._network
         )
         self._control_planes[machine.name] = control_plane
         await control_plane.start()
@@ -394,7 +394,7 @@ class ClusterHooks:
         )
         self._kubelets[machine.name] = kubelet
         await kubelet.start()
-        await self._fabric.expose(machine.name, KUBELET_PORT, ("127.0.0.1", kubelet.port))
+        await self._network.expose(machine.name, KUBELET_PORT, ("127.0.0.1", kubelet.port))
         if machine.config.is_control_plane:
             user = "admin"
             certificate = machine_pki.issue_kubernetes_certificate(
@@ -408,16 +408,16 @@ class ClusterHooks:
 
     def _ensure_pod_network(self, machine: MachineProtocol) -> PodNetwork:
         """Return the machine's pod network, creating it if needed. It survives kubelet restarts."""
-        if machine.name not in self._networks:
+        if machine.name not in self._pod_networks:
             folder = to_host_path(machine, "/etc/cni/net.d")
             create_admin_client = partial(self.create_admin_client, machine)
-            network = PodNetwork(
+            pod_network = PodNetwork(
                 machine.name, self._pods, folder, create_admin_client, partial(machine.set_node_ready, True)
             )
-            self._networks[machine.name] = network
-            self._fabric.filters[machine.name] = network.admits
-            machine.set_node_ready(network.configured)
-        return self._networks[machine.name]
+            self._pod_networks[machine.name] = pod_network
+            self._network.filters[machine.name] = pod_network.admits
+            machine.set_node_ready(pod_network.configured)
+        return self._pod_networks[machine.name]
 
     def _ensure_node_certificate(self, machine: MachineProtocol) -> tuple[str, CertificateAndKey]:
         """Return the kubelet's user name and certificate. Reissue the certificate if its CA is no longer trusted.
@@ -477,15 +477,15 @@ class ClusterHooks:
         if (controller := self._node_controllers.pop(machine.name, None)) is not None:
             await controller.stop()
         await kubelet.stop()
-        await self._fabric.withdraw(machine.name, KUBELET_PORT)
+        await self._network.withdraw(machine.name, KUBELET_PORT)
         return True
 
     async def stop_kubelet(self, machine: MachineProtocol) -> None:
         if (proxy := self._in_cluster_proxies.pop(machine.name, None)) is not None:
             await proxy.close()
-        if (network := self._networks.pop(machine.name, None)) is not None:
-            del self._fabric.filters[machine.name]
-            await network.close()
+        if (pod_network := self._pod_networks.pop(machine.name, None)) is not None:
+            del self._network.filters[machine.name]
+            await pod_network.close()
         if await self.stop_kubelet_only(machine) and machine.powered:
             pods = self._pods.running(machine.name)
             await asyncio.gather(*(self._pods.stop(machine.name, key, SHUTDOWN_GRACE_S) for key in pods))
@@ -511,7 +511,7 @@ class ClusterHooks:
 
     async def power_lost(self, machine: MachineProtocol) -> None:
         """Disconnect a machine, then kill its processes, so that peers do not see connections close."""
-        self._fabric.power(machine.name, False)
+        self._network.power(machine.name, False)
         await self.stop_kubelet(machine)  # first, or it would query pods that no longer exist
         await self._pods.lose_power(machine.name)  # before the kill below, to prevent restarts
         await self.stop_control_plane(machine)  # likewise

@@ -7,8 +7,6 @@ response or timeout, pauses, and repeats. Requests are logged in the format of `
 to server k, and client 2k + 1 reads from it. The process exits with its parent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl
@@ -16,10 +14,9 @@ import sys
 import time
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, TextIO
+from typing import TextIO
 
-if TYPE_CHECKING:
-    import aiohttp
+import aiohttp
 
 PAUSE_S = 0.02
 CONFIGMAPS_PATH = "/api/v1/namespaces/default/configmaps"
@@ -42,7 +39,6 @@ def build_command(config: ApiClientsConfig) -> list[str]:
 
 
 def _create_session(config: ApiClientsConfig) -> aiohttp.ClientSession:
-    import aiohttp
 
     folder = Path(config.folder)
     context = ssl.create_default_context(cafile=str(folder / "clients.crt"))
@@ -68,7 +64,6 @@ async def _read(session: aiohttp.ClientSession, base_url: str) -> bool:
 
 
 async def _run_client(client_index: int, config: ApiClientsConfig, request_log: TextIO) -> None:
-    import aiohttp
 
     base_url = f"https://127.0.0.1:{config.ports[client_index // 2]}"
     count = 0
@@ -88,7 +83,6 @@ async def _run_client(client_index: int, config: ApiClientsConfig, request_log: 
 
 
 async def _create_probe_configmap(config: ApiClientsConfig) -> None:
-    import aiohttp
 
     base_url = f"https://127.0.0.1:{config.ports[0]}"
     async with _create_session(config) as session:

@@ -1,7 +1,7 @@
 """Compare write latency on a real etcd leader with the ``etcd-put`` model of `meshlab.simulate.latency`.
 
 The model gets a topology with the host's measured fsync and link latencies. A single-member cluster gives the client's
-own overhead, and the CPU cost of a put, which is recorded but not modelled. Replication is not measured.
+own overhead. Replication is not measured.
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ from meshlab.model.components import Disk
 from meshlab.simulate.latency.requests import write_to_etcd
 from meshlab.simulate.paths.state import SettledState
 from meshlab.simulate.paths.trace import RequestOptions, RequestTrace
-from meshlab.validation.etcd import cpu_usage
 from meshlab.validation.etcd import host_measurements as probes
 from meshlab.validation.etcd.group import EtcdProcesses
 from meshlab.validation.etcd.host_measurements import HostMeasurements
@@ -49,14 +48,12 @@ async def measure_commit_latency(
     single_member = EtcdProcesses(probes.derive_baseline_experiment(experiment), folder / "alone")
     group = EtcdProcesses(experiment, folder / "group")
     inputs = HostMeasurements([], [], [])
-    cpu_samples = []
     result = CommitLatencies([])
     try:
         await single_member.start()
         await group.start()
         for _ in range(ROUNDS):
             await _measure_baseline(single_member, inputs, experiment, folder / "alone")
-            cpu_samples.append(await cpu_usage.measure_cpu_usage(single_member, experiment, folder / "alone"))
             leader, _ = await group.wait_until_settled()
             result.latencies.extend(
                 await probes.measure_put_latency(
@@ -66,9 +63,7 @@ async def measure_commit_latency(
     finally:
         await asyncio.gather(single_member.close(), group.close())
     stride = max(1, len(result.latencies) // STORED_PUTS)
-    return replace(inputs, use=cpu_usage.aggregate_cpu_usage(cpu_samples)), CommitLatencies(
-        result.latencies[::stride]
-    )
+    return inputs, CommitLatencies(result.latencies[::stride])
 
 
 async def _measure_baseline(

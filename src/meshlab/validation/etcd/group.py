@@ -1,7 +1,7 @@
 """Run a real etcd cluster on loopback addresses, for validation experiments.
 
 If the experiment needs link delay or partitions, traffic between members passes through relays: local proxies
-managed by the emulator's network `Fabric`.
+managed by the `EmulatedNetwork`.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ from typing import Any
 
 from meshlab.base.errors import LiveError
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.fabric import OUTSIDE, Fabric, LinkPolicy
+from meshlab.emulate.network.emulated_network import OUTSIDE, EmulatedNetwork, LinkPolicy
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.processes import ProcessTable
@@ -71,8 +71,10 @@ class EtcdProcesses:
         self.names = [f"e{member}" for member in range(experiment.members)]
         self.addresses = [f"{NETWORK_PREFIX}.{block}.{member + 1}" for member in range(experiment.members)]
         address_by_name = dict(zip(self.names, self.addresses, strict=True))
-        self.fabric = Fabric(address_by_name, seed=experiment.seed) if experiment.needs_relays else None
-        self.processes = ProcessTable(folder, self.fabric)
+        self.network = (
+            EmulatedNetwork(address_by_name, seed=experiment.seed) if experiment.needs_relays else None
+        )
+        self.processes = ProcessTable(folder, self.network)
         self.program = binaries.find("etcd")
         self.version = ".".join(map(str, binaries.version(self.program)))
         self._client_ports = [free_port() for _ in self.names]
@@ -84,11 +86,11 @@ class EtcdProcesses:
 
     async def start(self, delays_s: Sequence[float] = ()) -> None:
         """Start the links and members, each member after its delay, and wait for a leader."""
-        if self.fabric is not None:
+        if self.network is not None:
             self.restore_links()
             for member, name in enumerate(self.names):
-                await self.fabric.expose(name, PEER_PORT, ("127.0.0.1", self._peer_ports[member]))
-                await self.fabric.expose(name, CLIENT_PORT, self.client_address(member))
+                await self.network.expose(name, PEER_PORT, ("127.0.0.1", self._peer_ports[member]))
+                await self.network.expose(name, CLIENT_PORT, self.client_address(member))
 
         async def start_after_delay(member: int) -> None:
             await asyncio.sleep(delays_s[member] if delays_s else 0.0)
@@ -99,7 +101,7 @@ class EtcdProcesses:
 
     async def start_member(self, member: int) -> None:
         host = loopback(self.addresses[member])
-        peer = f"127.0.0.1:{self._peer_ports[member]}" if self.fabric is not None else f"{host}:{PEER_PORT}"
+        peer = f"127.0.0.1:{self._peer_ports[member]}" if self.network is not None else f"{host}:{PEER_PORT}"
         cluster = ",".join(
             f"{name}=http://{loopback(address)}:{PEER_PORT}"
             for name, address in zip(self.names, self.addresses, strict=True)
@@ -165,25 +167,25 @@ class EtcdProcesses:
         for member in list(self._clients):
             await self._close_client(member)
         await self.processes.close(0.0)
-        if self.fabric is not None:
-            await self.fabric.close()
+        if self.network is not None:
+            await self.network.close()
 
     # Links
 
     def block_links(self, pairs: Iterable[tuple[int, int]]) -> None:
         """Block traffic for each (source, destination) pair."""
-        assert self.fabric is not None
+        assert self.network is not None
         for source, destination in pairs:
-            self.fabric.set_link(self.names[source], self.names[destination], LinkPolicy(cut=True))
+            self.network.set_link(self.names[source], self.names[destination], LinkPolicy(cut=True))
 
     def restore_links(self) -> None:
         """Reset every link to the experiment's delay and jitter."""
-        assert self.fabric is not None
+        assert self.network is not None
         policy = LinkPolicy(delay_s=self.experiment.link_delay, jitter_s=self.experiment.jitter)
         for source in (OUTSIDE, *self.names):
             for destination in (OUTSIDE, *self.names):
                 if source != destination:
-                    self.fabric.set_link(source, destination, policy)
+                    self.network.set_link(source, destination, policy)
 
     # Queries
 
@@ -192,7 +194,7 @@ class EtcdProcesses:
 
     def open_relayed_client(self, member: int) -> EtcdProbeClient:
         """Connect to a member through the same kind of link as its peers. The caller must close the client."""
-        if self.fabric is None:
+        if self.network is None:
             return EtcdProbeClient(*self.client_address(member))
         return EtcdProbeClient(loopback(self.addresses[member]), CLIENT_PORT, relayed=True)
 

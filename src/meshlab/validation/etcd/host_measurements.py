@@ -7,7 +7,7 @@ import asyncio
 import os
 import platform
 import time
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -20,45 +20,8 @@ FSYNC_SAMPLES = 300
 ROUND_TRIPS = 200
 SLOW_LINK_DELAY_S = 0.02
 """Links with a longer delay are measured with fewer round trips, to save time."""
-PUT_LOG_NAME = "latency-puts"
-THROUGHPUT_WINDOW_S = 0.01
 WARMUP_PUTS, WARMUP_S = 4000, 0.5
 """With several clients, warm-up lasts this many puts, or as many as the link delay allows in this time."""
-
-
-@dataclass(frozen=True)
-class EtcdCpuUsage:
-    """CPU usage of a single-member etcd under the experiment's client count. Times are CPU seconds.
-
-    Attributes
-    ----------
-    put, ask
-        The member's time per put and per status call.
-    client
-        The writer process's time per put.
-    relay
-        The relays' time per message.
-    kernel
-        Network processing per put that is not charged to a process (softirq on Linux).
-    turn
-        The mean scheduler time slice of the member's threads.
-    rate
-        Puts per second.
-    processors
-        The number of CPUs.
-    paces
-        Throughput in consecutive 10 ms windows, relative to the median. Empty with one client.
-    """
-
-    put: float
-    ask: float
-    client: float
-    relay: float
-    kernel: float
-    turn: float
-    rate: float
-    processors: int
-    paces: list[float]
 
 
 @dataclass(frozen=True)
@@ -75,19 +38,12 @@ class HostMeasurements:
         A put to a single member by one closed-loop client.
     together
         Like ``fsync``, with one concurrent writer per member. Measured only for commit latency.
-    use
-        CPU usage. Measured only for commit latency.
     """
 
     fsync: list[float]
     ask: list[float]
     put: list[float]
     together: list[float] = field(default_factory=list)
-    use: EtcdCpuUsage | None = None
-
-    def samples(self) -> dict[str, list[float]]:
-        """Return the latency samples by field name."""
-        return {f.name: getattr(self, f.name) for f in fields(self) if f.name != "use"}
 
 
 def describe_host() -> dict[str, Any]:
@@ -190,13 +146,13 @@ async def measure_status_latency(single_member: EtcdProcesses, count: int) -> li
     return latencies
 
 
-async def run_puts(
+async def measure_put_latency(
     group: EtcdProcesses, member: int, clients: int, count: int, folder: Path
-) -> list[writers.PutRecord]:
-    """Run closed-loop writers against one member. Return the successful puts after warm-up."""
+) -> list[float]:
+    """Run closed-loop writers against one member. Return the latencies of the puts that succeed after warm-up."""
     puts_per_client = -(-count // clients)
     warmup_per_client = -(-max(count // 10, _count_warmup_puts(group.experiment, clients)) // clients)
-    path = folder / PUT_LOG_NAME
+    path = folder / "latency-puts"
     targets = [group.client_address(member)] * clients
     config = writers.WritersConfig(targets, str(path), 30.0, 0.0, warmup_per_client + puts_per_client)
     child = await group.processes.spawn("writers", writers.build_command(config), log=folder / "writers.log")
@@ -206,7 +162,7 @@ async def run_puts(
     )
     if len(successful_puts) <= warmup_per_client * clients:
         raise CannotValidate(f"clients cannot write to etcd: see {folder / 'writers.log'}")
-    return successful_puts[warmup_per_client * clients :]
+    return [put.end - put.start for put in successful_puts[warmup_per_client * clients :]]
 
 
 def _count_warmup_puts(experiment: Experiment, clients: int) -> int:
@@ -215,10 +171,3 @@ def _count_warmup_puts(experiment: Experiment, clients: int) -> int:
     if experiment.members == 1 or not experiment.link_delay:
         return WARMUP_PUTS
     return min(WARMUP_PUTS, round(WARMUP_S / (2 * experiment.link_delay) * clients))
-
-
-async def measure_put_latency(
-    group: EtcdProcesses, member: int, clients: int, count: int, folder: Path
-) -> list[float]:
-    """Return the latencies of `run_puts`, in seconds."""
-    return [put.end - put.start for put in await run_puts(group, member, clients, count, folder)]

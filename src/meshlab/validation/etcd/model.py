@@ -121,9 +121,9 @@ class EtcdModel:
         if fault == "kill":
             environment.running[LEADER].set(fault_time, False, "killed")
         elif fault == "kill-follower":
-            victim = self.names[1 + int(rng.integers(len(self.names) - 1))]
-            environment.running[victim].set(fault_time, False, "killed")
-            environment.running[victim].set(fault_time + 2 * self.experiment.election, True, "restarted")
+            follower = self.names[1 + int(rng.integers(len(self.names) - 1))]
+            environment.running[follower].set(fault_time, False, "killed")
+            environment.running[follower].set(fault_time + 2 * self.experiment.election, True, "restarted")
         elif fault == "pause":
             environment.frozen[LEADER].set(fault_time, True, "paused")
         elif fault == "disk-stall":

@@ -197,7 +197,7 @@ async def _revert_fault(
         await group.resume(leader)
     elif experiment.fault == "disk-stall":
         group.release_disk(leader)
-    elif group.fabric is not None:
+    elif group.network is not None:
         group.restore_links()
 
 
@@ -243,18 +243,18 @@ def _get_log_offset(folder: Path) -> int:
 
 
 async def _run_follower_trial(
-    group: EtcdProcesses, experiment: Experiment, victim: int, term: int, folder: Path
+    group: EtcdProcesses, experiment: Experiment, follower: int, term: int, folder: Path
 ) -> EtcdTrial:
     """Kill and restart a follower, and record whether either event changed the term."""
     log_offset = _get_log_offset(folder)
-    fault_time = group.signal_kill(victim)
-    survivors = [i for i in range(experiment.members) if i != victim]
+    fault_time = group.signal_kill(follower)
+    survivors = [i for i in range(experiment.members) if i != follower]
     outages, in_flight = await _measure_outages(experiment, folder, log_offset, fault_time, survivors)
     await asyncio.sleep(max(0.0, fault_time + 2 * experiment.election - time.monotonic()))
     statuses = await group.fetch_statuses(survivors)
     term_increase = max((s.term for s in statuses.values()), default=term) - term
-    await group.kill(victim)
-    await group.start_member(victim)
+    await group.kill(follower)
+    await group.start_member(follower)
     _, final_term = await (
         wait_for_leader_agreement(group, experiment)
         if experiment.measure == "outage"

@@ -3,7 +3,7 @@
     python -m meshlab.validation.etcd.writers '{"targets": [["127.0.0.1", 2379]], ...}'
 
 Each put is logged as one line: writer, start, end, and 1 if it was acknowledged. Times are seconds on the
-host's monotonic clock, which all processes share. The last line gives the total CPU time and number of puts.
+host's monotonic clock, which all processes share.
 The process exits with its parent.
 """
 
@@ -52,21 +52,9 @@ def read_put_log(path: Path, offset: int = 0) -> list[PutRecord]:
         text = file.read().decode()
     records = []
     for line in text.rpartition("\n")[0].splitlines():
-        columns = line.split()
-        if len(columns) == 4:
-            records.append(
-                PutRecord(int(columns[0]), float(columns[1]), float(columns[2]), columns[3] == "1")
-            )
+        writer, start, end, succeeded = line.split()
+        records.append(PutRecord(int(writer), float(start), float(end), succeeded == "1"))
     return records
-
-
-def read_cpu_time(path: Path) -> tuple[float, int]:
-    """Return the CPU seconds and put count from the log, or (0, 0) if the writers have not finished."""
-    for line in reversed(path.read_text().splitlines()):
-        word, *numbers = line.split()
-        if word == "took":
-            return float(numbers[0]), int(numbers[1])
-    return 0.0, 0
 
 
 def build_command(config: WritersConfig) -> list[str]:
@@ -93,14 +81,12 @@ async def _run_writers(config: WritersConfig) -> None:
     clients = {endpoint: EtcdProbeClient(*endpoint) for endpoint in dict.fromkeys(endpoints)}
     with Path(config.output).open("w", buffering=1) as put_log:
         try:
-            initial_cpu_s = time.process_time()
             await asyncio.gather(
                 *(
                     _run_writer(writer, clients[endpoint], config, put_log)
                     for writer, endpoint in enumerate(endpoints)
                 )
             )
-            put_log.write(f"took {time.process_time() - initial_cpu_s:.6f} {config.puts * len(endpoints)}\n")
         finally:
             for client in clients.values():
                 await client.close()

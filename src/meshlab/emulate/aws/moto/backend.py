@@ -14,13 +14,13 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import aiohttp
+
 from meshlab.emulate.aws import paging, wire
 from meshlab.emulate.aws.images import build_catalog_json
 from meshlab.emulate.network.unix_proxy import SocketFolder
 
 if TYPE_CHECKING:
-    import aiohttp
-
     from meshlab.emulate.processes.processes import ProcessTable
 
 _HOST = "http://moto"
@@ -79,8 +79,6 @@ class MotoBackend:
         RuntimeError
             It exited or did not listen within five minutes. The message includes the tail of its log.
         """
-        import aiohttp
-
         from meshlab.emulate.processes.processes import ProcessTable
 
         self._dir = self._external_dir or Path(tempfile.mkdtemp(prefix="meshlab-aws-"))

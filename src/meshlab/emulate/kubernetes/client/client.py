@@ -4,24 +4,21 @@ KubePrism is the load balancer that Talos runs on each machine. It checks every 
 s timeout. Connections to an unresponsive server close after 30 s (TCP user timeout).
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote
+
+import aiohttp
 
 from meshlab.emulate.kubernetes.objects.resources import ApiResource
 from meshlab.emulate.kubernetes.objects.status import Object
 from meshlab.emulate.network.sockets import create_client_session
 from meshlab.emulate.processes.tasks import cancel_and_wait
-
-if TYPE_CHECKING:
-    import aiohttp
 
 MERGE_PATCH = "application/merge-patch+json"
 STRATEGIC_MERGE_PATCH = "application/strategic-merge-patch+json"
@@ -141,7 +138,6 @@ class KubeClient:
         self._healthy[server] = await self._is_reachable(server)
 
     async def _is_reachable(self, server: str) -> bool:
-        import aiohttp
 
         client_timeout = aiohttp.ClientTimeout(total=self._times.check_timeout_s)
         try:
@@ -205,8 +201,6 @@ class KubeClient:
         timeout_s: float | None,
     ) -> Object:
         """Send a request to the current server, and fail over if it does not respond."""
-        import aiohttp
-
         server = self._current_server
         client_timeout = aiohttp.ClientTimeout(
             total=timeout_s or self._times.idle_timeout_s, sock_connect=self._times.dial_timeout_s
@@ -298,8 +292,6 @@ class KubeClient:
         KubeError
             The connection failed or timed out, or the API returned an error. After a 410, list again.
         """
-        import aiohttp
-
         server = self._current_server
         client_timeout = aiohttp.ClientTimeout(total=None, sock_connect=self._times.dial_timeout_s)
         params = {**query, "watch": "1"}

@@ -1,11 +1,10 @@
 """The kubelet's HTTPS server, which handles log, exec and port-forward requests from the API server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+
+from aiohttp import web
 
 from meshlab.emulate.kubernetes.node import spdy
 from meshlab.emulate.kubernetes.node.streaming import forward_ports, stream_exec_result
@@ -16,9 +15,6 @@ from meshlab.emulate.network.sockets import connect_from, create_listening_socke
 from meshlab.emulate.pods.pods import LocalPodRuntime
 from meshlab.emulate.pods.vault import API_PORT
 from meshlab.emulate.processes.output import ContainerLogOptions
-
-if TYPE_CHECKING:
-    from aiohttp import web
 
 CONNECT_TIMEOUT_S = 30.0
 
@@ -52,8 +48,6 @@ class KubeletServer:
 
     async def start(self) -> int:
         """Listen on a free port of 127.0.0.1, and return it."""
-        from aiohttp import web
-
         application = web.Application()
         application.router.add_get("/healthz", self._handle_healthz)
         application.router.add_get("/containerLogs/{namespace}/{pod}/{container}", self._handle_logs)
@@ -70,12 +64,10 @@ class KubeletServer:
             await server.stop()
 
     async def _handle_healthz(self, request: web.Request) -> web.StreamResponse:
-        from aiohttp import web
 
         return web.Response(text="ok")
 
     async def _handle_logs(self, request: web.Request) -> web.StreamResponse:
-        from aiohttp import web
 
         key = f"{request.match_info['namespace']}/{request.match_info['pod']}"
         container = request.match_info["container"]
@@ -107,7 +99,6 @@ class KubeletServer:
         return response
 
     async def _handle_exec(self, request: web.Request) -> web.StreamResponse:
-        from aiohttp import web
 
         key = f"{request.match_info['namespace']}/{request.match_info['pod']}"
         if not self._has_pod(key):
@@ -120,7 +111,6 @@ class KubeletServer:
         return await stream_exec_result(request, result)
 
     async def _handle_port_forward(self, request: web.Request) -> web.StreamResponse:
-        from aiohttp import web
 
         key = f"{request.match_info['namespace']}/{request.match_info['pod']}"
         if not self._has_pod(key):

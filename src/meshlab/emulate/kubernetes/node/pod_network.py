@@ -12,7 +12,7 @@ from pathlib import Path
 from meshlab.emulate.kubernetes.client.client import KubeClient
 from meshlab.emulate.kubernetes.client.informer import Informer, InformerFactory
 from meshlab.emulate.kubernetes.node.policies import Direction, PolicyEndpoint, is_connection_allowed
-from meshlab.emulate.network.fabric import ConnectionAttempt
+from meshlab.emulate.network.emulated_network import ConnectionAttempt
 from meshlab.emulate.pods.pods import LocalPodRuntime
 from meshlab.emulate.processes.tasks import cancel_and_wait, repeat_forever
 

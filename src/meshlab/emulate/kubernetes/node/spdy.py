@@ -13,9 +13,9 @@ import zlib
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from aiohttp import web
+from aiohttp import web
 
+if TYPE_CHECKING:
     from meshlab.emulate.kubernetes.node.streaming import Connect
 
 PROTOCOL = "SPDY/3.1+portforward.k8s.io"
@@ -54,8 +54,6 @@ def is_requested(request: web.Request) -> bool:
 
 async def tunnel(request: web.Request, connect: Connect) -> web.StreamResponse:
     """Connect each client stream to the pod until the client disconnects."""
-    from aiohttp import web
-
     socket = web.WebSocketResponse(protocols=(PROTOCOL,))
     await socket.prepare(request)
     session = _SpdySession(socket, connect)

@@ -4,19 +4,15 @@ Each message starts with its channel number. Modelled on ``pkg/kubelet/server`` 
 v5 for exec, which only adds closing stdin, and the ``spdy`` module's protocol for port forwarding.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
+
+from aiohttp import WSMsgType, web
 
 from meshlab.emulate.network.api_faults import ApiFault
 from meshlab.emulate.pods.commands import ExecResult
-
-if TYPE_CHECKING:
-    from aiohttp import web
 
 PROTOCOL = "v4.channel.k8s.io"
 _STDOUT_CHANNEL = b"\x01"
@@ -30,8 +26,6 @@ Connect = Callable[[int], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWr
 
 async def stream_exec_result(request: web.Request, result: ExecResult) -> web.StreamResponse:
     """Send a command's output and exit status to the client."""
-    from aiohttp import web
-
     socket = web.WebSocketResponse(protocols=("v5.channel.k8s.io", PROTOCOL))
     await socket.prepare(request)
     with contextlib.suppress(ConnectionError):
@@ -63,8 +57,6 @@ async def forward_ports(
     The traffic is encrypted, so an injected fault can only refuse the connection or drop it before the first
     response.
     """
-    from aiohttp import WSMsgType, web
-
     socket = web.WebSocketResponse(protocols=(PROTOCOL,))
     await socket.prepare(request)
     writers: dict[int, asyncio.StreamWriter] = {}

@@ -11,8 +11,8 @@ from meshlab.emulate.kubernetes.objects.status import Object
 
 _REF_PREFIX = "#/components/schemas/"
 
-_resolved_schemas: dict[int, Object] = {}
-"""By the identity of a reference. All references are parts of the loaded document, which is never freed."""
+_resolved_schemas: dict[int, tuple[Object, Object]] = {}
+"""Each reference and its result, by the identity of the reference, which the entry keeps alive."""
 
 
 @cache
@@ -58,8 +58,8 @@ def resolve(schema: Object) -> Object:
     if id(schema) not in _resolved_schemas:
         target = get_definition(reference.removeprefix(_REF_PREFIX))
         siblings = {k: v for k, v in schema.items() if k not in ("$ref", "allOf", "description", "default")}
-        _resolved_schemas[id(schema)] = target | siblings
-    return _resolved_schemas[id(schema)]
+        _resolved_schemas[id(schema)] = (schema, target | siblings)
+    return _resolved_schemas[id(schema)][1]
 
 
 def get_field_schema(schema: Object, name: str) -> Object | None:

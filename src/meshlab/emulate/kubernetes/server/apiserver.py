@@ -1,13 +1,12 @@
 """The emulated API server's lifecycle, TLS setup and fault injection."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+
+from aiohttp import web
 
 from meshlab.emulate.kubernetes.objects.status import ApiError
 from meshlab.emulate.kubernetes.server import bootstrap
@@ -23,9 +22,6 @@ from meshlab.emulate.network.https import HttpsServer, create_server_context
 from meshlab.emulate.network.sockets import create_listening_socket
 from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.live.key_pair import load_key_pair
-
-if TYPE_CHECKING:
-    from aiohttp import web
 
 _RETRY_S = 1.0
 _suppress_response: ContextVar[bool] = ContextVar("suppress_response", default=False)
@@ -133,8 +129,6 @@ class ApiServer:
 
     async def start(self) -> None:
         """Start listening. ``/readyz`` succeeds once storage is reachable and the bootstrap objects exist."""
-        from aiohttp import web
-
         self.registry.start()
         application = web.Application(client_max_size=4 * 1024 * 1024)
         application.router.add_route("*", "/{path:.*}", self._handle)
@@ -156,8 +150,6 @@ class ApiServer:
 
     async def _handle_with_fault(self, request: web.Request, fault: ApiFault) -> web.StreamResponse:
         """Respond with an injected fault. Some faults process the request first and discard its response."""
-        from aiohttp import web
-
         if fault is ApiFault.THROTTLED:
             return web.Response(
                 status=429, headers={"Retry-After": "1"}, text="Too many requests, please try again later"

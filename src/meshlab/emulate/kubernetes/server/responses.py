@@ -1,16 +1,14 @@
 """JSON responses, content negotiation and discovery routing for the emulated Kubernetes API server."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+from aiohttp import web
+from multidict import CIMultiDict
 
 from meshlab.emulate.kubernetes.objects import status
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.server import discovery, openapi_v2
-
-if TYPE_CHECKING:
-    from aiohttp import web
 
 JSON = "application/json"
 
@@ -22,9 +20,6 @@ def encode_json(body: Any) -> bytes:
 
 def build_response(body: Any, code: int = 200, warnings: list[str] | None = None) -> web.Response:
     """Build a JSON response with one ``Warning`` header per warning."""
-    from aiohttp import web
-    from multidict import CIMultiDict
-
     headers: CIMultiDict[str] = CIMultiDict({"Cache-Control": "no-cache, private"})
     for text in warnings or ():
         quoted = text.replace("\\", "\\\\").replace('"', '\\"')
@@ -41,8 +36,6 @@ def build_error_response(error: ApiError) -> web.Response:
 
 def serve_discovery(path: str, address: str) -> web.StreamResponse:
     """Serve a version, discovery or OpenAPI document. Clients that prefer aggregated discovery fall back to these."""
-    from aiohttp import web
-
     if path == "/version":
         return build_response(discovery.build_version_info())
     if path == "/api":

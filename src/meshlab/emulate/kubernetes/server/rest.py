@@ -3,13 +3,12 @@
 They authenticate and authorize each request, then pass it to the registry, which validates and stores objects.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from aiohttp import web
 from ruamel.yaml import YAML, YAMLError
 
 from meshlab.emulate.kubernetes.objects import patches, protobuf, schemas, selectors, status
@@ -44,9 +43,6 @@ from meshlab.emulate.kubernetes.storage.ownership import WriteOptions
 from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry, WriteResult
 from meshlab.emulate.kubernetes.storage.store import KeyChanged, StorageUnavailable
 from meshlab.emulate.network.api_faults import ApiFaultInjector
-
-if TYPE_CHECKING:
-    from aiohttp import web
 
 _VERSION_REQUIRED_RESOURCES = ("leases", "poddisruptionbudgets")
 """Resources whose updates must carry a resourceVersion (``AllowUnconditionalUpdate`` is false)."""
@@ -129,7 +125,6 @@ class RestHandler:
         return serve_discovery(path.rstrip("/"), self._address)
 
     async def _serve_health(self, request: web.Request, name: str) -> web.Response:
-        from aiohttp import web
 
         etcd_healthy = await self._registry.storage.healthy()
         checks = {"ping": True, "log": True, "etcd": etcd_healthy}
@@ -261,7 +256,6 @@ class RestHandler:
         return build_response(listing)
 
     async def _watch(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
-        from aiohttp import web
 
         version = request.query.get("resourceVersion", "")
         if version and not version.isdigit():

@@ -1,11 +1,12 @@
 """Requests that the API server forwards: logs, exec and port-forward to kubelets, and the proxy subresource."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+
+import aiohttp
+from aiohttp import web
+from yarl import URL
 
 from meshlab.emulate.kubernetes.objects import meta, status
 from meshlab.emulate.kubernetes.objects.resources import get_resource
@@ -14,10 +15,6 @@ from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo
 from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry
 from meshlab.emulate.network.http_proxy import is_websocket_request, proxy_websocket, relay_response
 from meshlab.emulate.network.sockets import create_client_session
-
-if TYPE_CHECKING:
-    import aiohttp
-    from aiohttp import web
 
 Dial = Callable[[str, int], tuple[str, int]]
 """A function that maps a cluster address and port to the local host and port that serve it."""
@@ -80,7 +77,6 @@ class BackendProxy:
         self._session: aiohttp.ClientSession | None = None
 
     def _get_session(self) -> aiohttp.ClientSession:
-        import aiohttp
 
         if self._session is None:
             timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S)
@@ -94,9 +90,6 @@ class BackendProxy:
 
     async def stream_log(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
         """Stream a container's log from the kubelet of its node."""
-        import aiohttp
-        from aiohttp import web
-
         pod = await self._registry.get(get_resource("pods"), info.namespace, info.name)
         container = _select_container(pod, request.query.get("container", ""))
         node_name = pod["spec"].get("nodeName")
@@ -136,9 +129,6 @@ class BackendProxy:
 
         Modelled on ``pkg/registry/core/pod`` of Kubernetes 1.36.
         """
-        import aiohttp
-        from yarl import URL
-
         pod = await self._registry.get(get_resource("pods"), info.namespace, info.name)
         if not is_websocket_request(request):
             raise ApiError(400, "BadRequest", "Upgrade request required: only websockets are served here")
@@ -206,9 +196,6 @@ class BackendProxy:
 
     async def proxy(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
         """Forward an HTTP request to a pod, service or node and stream the response back."""
-        import aiohttp
-        from yarl import URL
-
         scheme, address, port = await self._resolve_target(info)
         host, real_port = self._dial(address, port)
         url = URL(f"{scheme}://{host}:{real_port}/{info.tail}", encoded=True)

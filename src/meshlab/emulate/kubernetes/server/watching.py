@@ -4,14 +4,13 @@ Besides changes, a watch can send the existing objects first, and bookmarks, whi
 current resource version.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math
 import random
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+
+from aiohttp import web
 
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object, expired
 from meshlab.emulate.kubernetes.server import tables
@@ -19,9 +18,6 @@ from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo
 from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry
 from meshlab.emulate.kubernetes.storage.watchcache import WatchCacheEvent
 from meshlab.emulate.network.api_faults import ApiFault, ApiFaultInjector
-
-if TYPE_CHECKING:
-    from aiohttp import web
 
 BOOKMARK_EVERY_S = 60.0
 _MIN_TIMEOUT_S = 1800.0

@@ -6,7 +6,7 @@ import time
 from collections.abc import AsyncIterator
 
 from meshlab.emulate.etcd.client import EtcdClient
-from meshlab.emulate.etcd.wire import Compacted, Compare, EtcdError, EtcdUnavailable, KeyValue, Op, prefix_end
+from meshlab.emulate.etcd.wire import Compacted, EtcdError, EtcdUnavailable, KeyValue, prefix_end
 from meshlab.emulate.kubernetes.storage.store import (
     KeyChanged,
     KeyExists,
@@ -25,23 +25,17 @@ _LEASE_REUSE_S = 60.0
 
 
 def _to_stored_entry(kv: KeyValue) -> StoredEntry:
-    return StoredEntry(kv.key.decode(), kv.value, kv.mod_revision)
+    return StoredEntry(kv.key.decode(), kv.value or b"", kv.mod_revision)
 
 
 class EtcdStorage:
     """A :class:`~.store.KeyValueStorage` on one etcd member. Instances on the same cluster are consistent.
 
-    Parameters
-    ----------
-    client
-        A client of the local member. :meth:`close` closes it.
-    timeout_s
-        The timeout of each request.
+    :meth:`close` closes the client.
     """
 
-    def __init__(self, client: EtcdClient, timeout_s: float = REQUEST_TIMEOUT_S) -> None:
+    def __init__(self, client: EtcdClient) -> None:
         self._client = client
-        self._timeout_s = timeout_s
         self._leases: dict[int, tuple[int, float]] = {}
         """The (lease ID, monotonic grant time) to reuse, by TTL."""
 
@@ -49,7 +43,7 @@ class EtcdStorage:
     async def _guard_request(self) -> AsyncIterator[None]:
         """Apply the request timeout and convert etcd errors to storage errors."""
         try:
-            async with asyncio.timeout(self._timeout_s + 0.5):
+            async with asyncio.timeout(REQUEST_TIMEOUT_S + 0.5):
                 yield
         except (EtcdUnavailable, TimeoutError) as error:
             raise StorageUnavailable(str(error)) from None
@@ -69,7 +63,7 @@ class EtcdStorage:
             response = await self._client.range(
                 first_key, prefix_end(prefix.encode()), limit=limit, revision=revision
             )
-        remaining = max(0, response.count - len(response.kvs)) if response.more else 0
+        remaining = response.count - len(response.kvs)
         return StoragePage(
             [_to_stored_entry(kv) for kv in response.kvs], revision or response.revision, remaining
         )
@@ -83,56 +77,28 @@ class EtcdStorage:
             self._leases[ttl_s] = (lease, time.monotonic())
         return lease
 
-    async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> int:
-        encoded_key = key.encode()
+    async def _swap(self, key: str, expected: int, value: bytes | None, ttl_s: int = 0) -> int:
         async with self._guard_request():
             lease = await self._get_lease(ttl_s)
-            # A key that does not exist has modification revision 0.
-            response = await self._client.txn(
-                [Compare(encoded_key, "MOD", "EQUAL", 0)], [Op.put(encoded_key, value, lease=lease)]
-            )
-        if not response.succeeded:
-            raise KeyExists(key)
-        return response.revision
+            revision = await self._client.compare_and_swap(key.encode(), expected, value, lease=lease)
+        if revision is None:
+            raise KeyChanged(key) if expected else KeyExists(key)
+        return revision
+
+    async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> int:
+        return await self._swap(key, 0, value, ttl_s)
 
     async def update(self, key: str, value: bytes, expected: int, *, ttl_s: int = 0) -> int:
-        encoded_key = key.encode()
-        async with self._guard_request():
-            lease = await self._get_lease(ttl_s)
-            response = await self._client.txn(
-                [Compare(encoded_key, "MOD", "EQUAL", expected)], [Op.put(encoded_key, value, lease=lease)]
-            )
-        if not response.succeeded:
-            raise KeyChanged(key)
-        return response.revision
+        return await self._swap(key, expected, value, ttl_s)
 
     async def delete(self, key: str, expected: int) -> int:
-        encoded_key = key.encode()
-        async with self._guard_request():
-            response = await self._client.txn(
-                [Compare(encoded_key, "MOD", "EQUAL", expected)], [Op.delete(encoded_key)]
-            )
-        if not response.succeeded:
-            raise KeyChanged(key)
-        return response.revision
+        return await self._swap(key, expected, None)
 
     async def watch(self, prefix: str, start_revision: int) -> AsyncIterator[list[StorageChange]]:
-        key = prefix.encode()
-        stream = self._client.watch(
-            key, prefix_end(key), start_revision=start_revision, prev_kv=True, progress=True
-        )
         try:
-            async with contextlib.aclosing(stream):
+            async with contextlib.aclosing(self._client.watch(prefix.encode(), start_revision)) as stream:
                 async for batch in stream:
-                    yield [
-                        StorageChange(
-                            event.kv.key.decode(),
-                            event.kv.value if event.type == "PUT" else None,
-                            event.prev_kv.value if event.prev_kv is not None else None,
-                            event.kv.mod_revision,
-                        )
-                        for event in batch.events
-                    ]
+                    yield [StorageChange(kv.key.decode(), kv.value, kv.mod_revision) for kv in batch]
         except Compacted as error:
             raise RevisionCompacted(error.message) from None
         except (EtcdUnavailable, EtcdError) as error:

@@ -32,11 +32,10 @@ class StoredEntry:
 
 @dataclass(frozen=True)
 class StorageChange:
-    """A change to a key. ``value`` is None for a deletion, and ``previous`` is None for a creation."""
+    """A change to a key. ``value`` is None for a deletion."""
 
     key: str
     value: bytes | None
-    previous: bytes | None
     revision: int
 
 

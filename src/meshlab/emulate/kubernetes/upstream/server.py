@@ -4,6 +4,8 @@ import asyncio
 from dataclasses import dataclass
 from pathlib import Path
 
+import aiohttp
+
 from meshlab.emulate.kubernetes.server.apiserver import ServingTls
 from meshlab.emulate.kubernetes.server.credentials import ClientKeyPair, create_client_context
 from meshlab.emulate.kubernetes.server.identity import TOKEN_ISSUER
@@ -156,8 +158,6 @@ class ApiServerProcess:
 
     async def is_ready(self) -> bool:
         """Return whether ``/readyz`` succeeds. The request authenticates with the kubelet client certificate."""
-        import aiohttp
-
         tls = self._tls
         context = create_client_context(
             tls.client_ca, ClientKeyPair(tls.kubelet_certificate, tls.kubelet_key)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
@@ -26,15 +27,12 @@ MIN_MEMORY_MIB = (1698, 874)
 """For a control-plane node and a worker, respectively (``pkg/minimal``)."""
 MIN_EPHEMERAL_BYTES = int(3.8 * 2**30)
 
-Check = Callable[[list["MachineProtocol"], list["MachineProtocol"]], Awaitable[str]]
-"""Takes (control-plane nodes, workers) and returns the problem, or an empty string."""
+Check = Callable[[], Awaitable[str]]
+"""Returns a description of the problem, or an empty string if the check passes."""
 
 
 class ClusterCalls:
-    """``cluster.ClusterService``, with the default checks of Talos (v1.13.9 ``pkg/cluster/check/default.go``).
-
-    Each check returns a description of the problem, or an empty string if it passes.
-    """
+    """``cluster.ClusterService``."""
 
     def __init__(self, machine: MachineProtocol) -> None:
         self._machine = machine
@@ -47,21 +45,14 @@ class ClusterCalls:
         timeout_s = request.wait_timeout.ToTimedelta().total_seconds() or DEFAULT_WAIT_S
         deadline = asyncio.get_running_loop().time() + timeout_s
         control_planes, workers = self._resolve_nodes(request)
-        names = (
-            [node.hardware.address for node in control_planes],
-            [node.hardware.address for node in workers],
-        )
+        names = [[node.hardware.address for node in group] for group in (control_planes, workers)]
         yield pb.HealthCheckProgress(
             message=f"discovered nodes: {names[0]!r} (control plane), {names[1]!r} (worker)"
         )
-        with_kubernetes = await machine.site.hooks.list_objects(machine, "nodes") is not None
-        for title, check in (
-            *self._list_talos_checks(),
-            *(self._list_kubernetes_checks() if with_kubernetes else ()),
-        ):
+        for title, check in await _HealthChecks(machine, control_planes, workers).list_checks():
             last_problem = ""
             while True:
-                problem = await check(control_planes, workers)
+                problem = await check()
                 if problem != last_problem or not problem:
                     yield pb.HealthCheckProgress(message=f"waiting for {title}: {problem or 'OK'}")
                 last_problem = problem
@@ -92,30 +83,45 @@ class ClusterCalls:
                 group.append(machine)
         return groups
 
-    def _list_talos_checks(self) -> list[tuple[str, Check]]:
-        return [
-            ("etcd to be healthy", self._check_etcd_healthy),
+
+class _HealthChecks:
+    """The default checks of Talos (v1.13.9 ``pkg/cluster/check/default.go``), as one machine runs them."""
+
+    def __init__(
+        self, machine: MachineProtocol, control_planes: list[MachineProtocol], workers: list[MachineProtocol]
+    ) -> None:
+        self._machine = machine
+        self._control_planes = control_planes
+        self._workers = workers
+        self._nodes = [*control_planes, *workers]
+
+    async def list_checks(self) -> list[tuple[str, Check]]:
+        """Return the title and function of each check, in order."""
+        checks: list[tuple[str, Check]] = [
+            ("etcd to be healthy", partial(self._check_service, self._control_planes, "etcd")),
             ("etcd members to be consistent across nodes", self._check_etcd_consistent),
             ("etcd members to be control plane nodes", self._check_etcd_members),
-            ("apid to be ready", self._check_apid),
+            ("apid to be ready", partial(self._check_service, self._nodes, "apid")),
             ("all nodes memory sizes", self._check_memory),
             ("all nodes disk sizes", self._check_disks),
             ("no diagnostics", self._check_diagnostics),
-            ("kubelet to be healthy", self._check_kubelet),
+            ("kubelet to be healthy", partial(self._check_service, self._nodes, "kubelet")),
             ("all nodes to finish boot sequence", self._check_booted),
         ]
 
-    def _list_kubernetes_checks(self) -> list[tuple[str, Check]]:
+        if await self._machine.site.hooks.list_objects(self._machine, "nodes") is None:
+            return checks
         return [
-            ("all k8s nodes to report", self._make_node_check(lambda node: True, "missing")),
+            *checks,
+            ("all k8s nodes to report", partial(self._check_nodes, lambda node: True, "missing")),
             ("all control plane static pods to be running", self._check_static_pods),
             ("all control plane components to be ready", self._check_components),
-            ("all k8s nodes to report ready", self._make_node_check(is_ready, "not ready")),
-            ("kube-proxy to report ready", self._make_workload_check("daemonsets", "kube-proxy")),
-            ("coredns to report ready", self._make_workload_check("deployments", "kube-dns")),
+            ("all k8s nodes to report ready", partial(self._check_nodes, is_ready, "not ready")),
+            ("kube-proxy to report ready", partial(self._check_workload, "daemonsets", "kube-proxy")),
+            ("coredns to report ready", partial(self._check_workload, "deployments", "kube-dns")),
             (
                 "all k8s nodes to report schedulable",
-                self._make_node_check(_is_schedulable, "not schedulable"),
+                partial(self._check_nodes, _is_schedulable, "not schedulable"),
             ),
         ]
 
@@ -137,28 +143,24 @@ class ClusterCalls:
             else f"expected {expected} ready pods of {app}, got {len(pods)}"
         )
 
-    def _make_workload_check(self, plural: str, app: str) -> Check:
-        async def check(control_planes: list[MachineProtocol], workers: list[MachineProtocol]) -> str:
-            # At most one workload matches. The check passes if it is not deployed.
-            for workload in await self._list_objects(plural, app):
-                expected = workload["spec"].get("replicas") or workload.get("status", {}).get(
-                    "desiredNumberScheduled", 0
-                )
-                return await self._check_pods_ready(app, expected)
-            return ""
+    async def _check_workload(self, plural: str, app: str) -> str:
+        # At most one workload matches. The check passes if it is not deployed.
+        for workload in await self._list_objects(plural, app):
+            scheduled = workload.get("status", {}).get("desiredNumberScheduled", 0)
+            return await self._check_pods_ready(app, workload["spec"].get("replicas") or scheduled)
+        return ""
 
-        return check
-
-    async def _check_components(
-        self, control_planes: list[MachineProtocol], workers: list[MachineProtocol]
-    ) -> str:
-        problems = [await self._check_pods_ready(app, len(control_planes)) for app in CONTROL_PLANE_PODS]
+    async def _check_components(self) -> str:
+        problems = [
+            await self._check_pods_ready(app, len(self._control_planes)) for app in CONTROL_PLANE_PODS
+        ]
         return next(filter(None, problems), "")
 
-    async def _check_memory(
-        self, control_planes: list[MachineProtocol], workers: list[MachineProtocol]
-    ) -> str:
-        for machines, minimum_mib in ((control_planes, MIN_MEMORY_MIB[0]), (workers, MIN_MEMORY_MIB[1])):
+    async def _check_memory(self) -> str:
+        for machines, minimum_mib in (
+            (self._control_planes, MIN_MEMORY_MIB[0]),
+            (self._workers, MIN_MEMORY_MIB[1]),
+        ):
             for machine in machines:
                 if (actual_mib := machine.hardware.memory_bytes // 2**20) < minimum_mib:
                     return (
@@ -167,42 +169,26 @@ class ClusterCalls:
                     )
         return ""
 
-    async def _check_disks(
-        self, control_planes: list[MachineProtocol], workers: list[MachineProtocol]
-    ) -> str:
-        for machine in (*control_planes, *workers):
+    async def _check_disks(self) -> str:
+        for machine in self._nodes:
             volume = machine.store.specs(types.VOLUME_STATUS).get("EPHEMERAL")
             if volume is None or volume.size < MIN_EPHEMERAL_BYTES:
                 return f'ephemeral partition for node "{machine.hardware.address}" is too small'
         return ""
 
-    async def _check_diagnostics(
-        self, control_planes: list[MachineProtocol], workers: list[MachineProtocol]
-    ) -> str:
+    async def _check_diagnostics(self) -> str:
         affected_addresses = [
-            machine.hardware.address
-            for machine in (*control_planes, *workers)
-            if machine.store.specs(types.DIAGNOSTIC)
+            machine.hardware.address for machine in self._nodes if machine.store.specs(types.DIAGNOSTIC)
         ]
         return f"active diagnostics: {', '.join(affected_addresses)}" if affected_addresses else ""
 
-    def _make_node_check(self, predicate: Callable[[Any], bool], failure_label: str) -> Check:
-        async def check(control_planes: list[MachineProtocol], workers: list[MachineProtocol]) -> str:
-            nodes = await self._list_objects("nodes")
-            passing_nodes = {node["metadata"]["name"] for node in nodes if predicate(node)}
-            failing_nodes = [
-                machine.hostname
-                for machine in (*control_planes, *workers)
-                if machine.hostname not in passing_nodes
-            ]
-            return f"some nodes are {failure_label}: [{' '.join(failing_nodes)}]" if failing_nodes else ""
+    async def _check_nodes(self, predicate: Callable[[Any], bool], failure_label: str) -> str:
+        passing = {node["metadata"]["name"] for node in await self._list_objects("nodes") if predicate(node)}
+        failing = [machine.hostname for machine in self._nodes if machine.hostname not in passing]
+        return f"some nodes are {failure_label}: [{' '.join(failing)}]" if failing else ""
 
-        return check
-
-    async def _check_static_pods(
-        self, control_planes: list[MachineProtocol], workers: list[MachineProtocol]
-    ) -> str:
-        for machine in control_planes:
+    async def _check_static_pods(self) -> str:
+        for machine in self._control_planes:
             if self._is_unreachable(machine) or len(machine.store.specs(types.STATIC_POD_STATUS)) < len(
                 CONTROL_PLANE_PODS
             ):
@@ -212,7 +198,7 @@ class ClusterCalls:
     def _is_unreachable(self, machine: MachineProtocol) -> bool:
         return machine is not self._machine and not machine.site.can_connect(self._machine.name, machine.name)
 
-    def _check_service(self, machines: list[MachineProtocol], service: str) -> str:
+    async def _check_service(self, machines: list[MachineProtocol], service: str) -> str:
         for machine in machines:
             if self._is_unreachable(machine):
                 return f"{machine.hardware.address}: no answer"
@@ -226,50 +212,31 @@ class ClusterCalls:
             raise EtcdUnavailable("no answer")
         return {member.name: member.peer_urls[0] for member in await machine.etcd.client().member_list()}
 
-    async def _check_etcd_healthy(
-        self, control_planes: list[MachineProtocol], workers: list[MachineProtocol]
-    ) -> str:
-        return self._check_service(control_planes, "etcd")
-
-    async def _check_etcd_consistent(
-        self, control_planes: list[MachineProtocol], workers: list[MachineProtocol]
-    ) -> str:
+    async def _check_etcd_consistent(self) -> str:
         views = []
-        for machine in control_planes:
+        for machine in self._control_planes:
             try:
                 views.append(await self._fetch_etcd_members(machine))
             except (EtcdUnavailable, EtcdError, EtcdNotRunningError) as error:
                 return f"{machine.hardware.address}: {error}"
         return "" if all(view == views[0] for view in views) else "etcd member lists differ"
 
-    async def _check_etcd_members(
-        self, control_planes: list[MachineProtocol], workers: list[MachineProtocol]
-    ) -> str:
+    async def _check_etcd_members(self) -> str:
         try:
             members = set(await self._fetch_etcd_members(self._machine))
         except (EtcdUnavailable, EtcdError, EtcdNotRunningError) as error:
             return str(error)
-        expected = {machine.name for machine in control_planes}
+        expected = {machine.name for machine in self._control_planes}
         return (
             ""
             if members == expected
             else f"members are {sorted(members)}, control planes are {sorted(expected)}"
         )
 
-    async def _check_apid(self, control_planes: list[MachineProtocol], workers: list[MachineProtocol]) -> str:
-        return self._check_service([*control_planes, *workers], "apid")
-
-    async def _check_kubelet(
-        self, control_planes: list[MachineProtocol], workers: list[MachineProtocol]
-    ) -> str:
-        return self._check_service([*control_planes, *workers], "kubelet")
-
-    async def _check_booted(
-        self, control_planes: list[MachineProtocol], workers: list[MachineProtocol]
-    ) -> str:
+    async def _check_booted(self) -> str:
         pending_addresses = [
             machine.hardware.address
-            for machine in (*control_planes, *workers)
+            for machine in self._nodes
             if self._is_unreachable(machine) or machine.stage != "running"
         ]
         return f"{', '.join(pending_addresses)} not running yet" if pending_addresses else ""

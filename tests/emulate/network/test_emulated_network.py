@@ -12,7 +12,7 @@ from dataclasses import replace
 
 import pytest
 
-from meshlab.emulate.network.fabric import Fabric, LinkPolicy, PortTaken
+from meshlab.emulate.network.emulated_network import EmulatedNetwork, LinkPolicy, PortTaken
 from meshlab.emulate.network.links import DirectedLink, Pipe, next_retransmission
 from meshlab.emulate.network.ports import free_port
 from support.addresses import network, to_loopback_prefix
@@ -25,11 +25,11 @@ CUT = LinkPolicy(cut=True)
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-class FabricLab:
-    """A fabric with machines a, b and c, a recording echo server on b, and the test's connections."""
+class NetworkLab:
+    """A network with machines a, b and c, a recording echo server on b, and the test's connections."""
 
-    def __init__(self, fabric: Fabric, port: int, peers: list[str], received: bytearray) -> None:
-        self.fabric = fabric
+    def __init__(self, network: EmulatedNetwork, port: int, peers: list[str], received: bytearray) -> None:
+        self.network = network
         self.port = port
         self.peers = peers
         self.received = received
@@ -46,11 +46,11 @@ class FabricLab:
             writer.transport.abort()
             with suppress(ConnectionError):
                 await writer.wait_closed()
-        await self.fabric.close()
+        await self.network.close()
 
 
 @asynccontextmanager
-async def open_fabric_lab() -> AsyncIterator[FabricLab]:
+async def open_network_lab() -> AsyncIterator[NetworkLab]:
     peers: list[str] = []
     received = bytearray()
     serving: list[asyncio.Task[None]] = []
@@ -73,10 +73,10 @@ async def open_fabric_lab() -> AsyncIterator[FabricLab]:
                 await writer.wait_closed()
 
     server = await asyncio.start_server(echo, "127.0.0.1", 0)
-    fabric = Fabric({"a": A, "b": B, "c": C})
+    network = EmulatedNetwork({"a": A, "b": B, "c": C})
     port = free_port(B_HOST)
-    await fabric.expose("b", port, server.sockets[0].getsockname()[:2])
-    lab = FabricLab(fabric, port, peers, received)
+    await network.expose("b", port, server.sockets[0].getsockname()[:2])
+    lab = NetworkLab(network, port, peers, received)
     lab.internal_port = server.sockets[0].getsockname()[1]
     try:
         yield lab
@@ -88,9 +88,9 @@ async def open_fabric_lab() -> AsyncIterator[FabricLab]:
         await asyncio.gather(*serving, return_exceptions=True)
 
 
-def run(scenario: Callable[[FabricLab], Awaitable[None]]) -> None:
+def run(scenario: Callable[[NetworkLab], Awaitable[None]]) -> None:
     async def main() -> None:
-        async with open_fabric_lab() as lab, asyncio.timeout(WAIT_TIMEOUT_S):
+        async with open_network_lab() as lab, asyncio.timeout(WAIT_TIMEOUT_S):
             await scenario(lab)
 
     asyncio.run(main())
@@ -125,24 +125,21 @@ async def until(condition: Callable[[], object]) -> None:
         await asyncio.sleep(0.01)
 
 
-def test_bytes_are_relayed_and_counted() -> None:
-    async def scenario(lab: FabricLab) -> None:
+def test_bytes_are_relayed() -> None:
+    async def scenario(lab: NetworkLab) -> None:
         data = bytes(range(256)) * 20_000
         streams = await lab.dial()
         await round_trip(streams, data)
-        (flow,) = lab.fabric.flows()
+        (flow,) = lab.network.connections
         assert (flow.source, flow.target, flow.port) == ("a", "b", lab.port)
-        assert (flow.sent_bytes, flow.received_bytes) == (len(data), len(data))
         streams[1].close()
-        await until(lambda: lab.fabric.flows() == [])
-        total = lab.fabric.traffic()[("a", "b", lab.port)]
-        assert (total.connections, total.sent_bytes, total.received_bytes) == (1, len(data), len(data))
+        await until(lambda: lab.network.connections == [])
 
     run(scenario)
 
 
 def test_server_sees_source_machine_address() -> None:
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         await round_trip(await lab.dial(A_HOST))
         await round_trip(await lab.dial(C_HOST))
         assert lab.peers == [A_HOST, C_HOST]
@@ -158,33 +155,33 @@ s = socket.create_connection(("{B_HOST}", int(sys.argv[1]))); s.sendall(b"x"); s
 sys.stdin.readline()
 """
 
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         with subprocess.Popen(
             [sys.executable, "-c", program, str(lab.port)], stdin=subprocess.PIPE, stdout=subprocess.PIPE
         ) as child:
             assert child.stdin is not None and child.stdout is not None
-            lab.fabric.register_process(child.pid, "c")
+            lab.network.register_process(child.pid, "c")
             child.stdin.write(b"\n")
             child.stdin.flush()
             assert await asyncio.to_thread(child.stdout.readline) == b"done\n"
-            assert [flow.source for flow in lab.fabric.flows()] == ["c"]
+            assert [flow.source for flow in lab.network.connections] == ["c"]
             child.kill()
 
     run(scenario)
 
 
 def test_external_clients_reach_only_public_address() -> None:
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         async def send_to_private_address(data: bytes) -> None:
             _, writer = await lab.dial("127.0.0.1")
             writer.write(data)
 
         public = f"{HOSTS}.10.9"
-        lab.fabric.restrict_to_public_address("b", public_address=public)
+        lab.network.restrict_to_public_address("b", public_address=public)
         await send_to_private_address(b"no")
         await round_trip(await lab.dial("127.0.0.1", host=public), b"public ")
         await round_trip(await lab.dial(), b"inside ")
-        lab.fabric.restrict_to_public_address("b", public_address=None)
+        lab.network.restrict_to_public_address("b", public_address=None)
         await send_to_private_address(b"no")
         with pytest.raises(ConnectionRefusedError):
             await lab.dial("127.0.0.1", host=public)
@@ -195,48 +192,48 @@ def test_external_clients_reach_only_public_address() -> None:
 
 
 def test_unknown_source_is_outside() -> None:
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         await round_trip(await lab.dial("127.0.0.1"))
-        assert [flow.source for flow in lab.fabric.flows()] == ["outside"]
+        assert [flow.source for flow in lab.network.connections] == ["outside"]
 
     run(scenario)
 
 
 def test_pod_address_is_attributed_to_its_machine() -> None:
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         port = free_port(f"{HOSTS}.244.7")
         target = ("127.0.0.1", free_port())
-        await lab.fabric.expose("c", port, target, address=f"{HOSTS}.244.7")
+        await lab.network.expose("c", port, target, address=f"{HOSTS}.244.7")
         await round_trip(await lab.dial(f"{HOSTS}.244.7"))
-        assert [flow.source for flow in lab.fabric.flows()] == ["c"]
+        assert [flow.source for flow in lab.network.connections] == ["c"]
 
     run(scenario)
 
 
 def test_pod_address_moves_only_after_withdrawal() -> None:
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         port = free_port(f"{HOSTS}.244.8")
         address = f"{HOSTS}.244.8"
         target = ("127.0.0.1", lab.internal_port)
-        await lab.fabric.expose("b", port, target, address=address)
+        await lab.network.expose("b", port, target, address=address)
         with pytest.raises(ValueError, match="belongs to b, not to c"):
-            await lab.fabric.expose("c", port, target, address=address)
-        lab.fabric.power("b", False)
-        await lab.fabric.withdraw("b", port, address=address)
-        await lab.fabric.expose("c", port, target, address=address)
+            await lab.network.expose("c", port, target, address=address)
+        lab.network.power("b", False)
+        await lab.network.withdraw("b", port, address=address)
+        await lab.network.expose("c", port, target, address=address)
         await lab.dial(host=address, port=port)
-        await until(lambda: [(flow.source, flow.target) for flow in lab.fabric.flows()] == [("a", "c")])
+        await until(lambda: [(flow.source, flow.target) for flow in lab.network.connections] == [("a", "c")])
 
     run(scenario)
 
 
 def test_delay_is_one_way_and_per_direction() -> None:
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         streams = await lab.dial()
         await round_trip(streams)
-        lab.fabric.set_link("a", "b", LinkPolicy(delay_s=0.03))
+        lab.network.set_link("a", "b", LinkPolicy(delay_s=0.03))
         one_way = await measure_fastest_round_trip(streams, 0.058)
-        lab.fabric.set_link("b", "a", LinkPolicy(delay_s=0.05))
+        lab.network.set_link("b", "a", LinkPolicy(delay_s=0.05))
         both = await measure_fastest_round_trip(streams, 0.110)
         assert one_way >= 0.029
         assert both >= 0.079
@@ -245,9 +242,9 @@ def test_delay_is_one_way_and_per_direction() -> None:
 
 
 def test_handshake_costs_one_round_trip() -> None:
-    async def scenario(lab: FabricLab) -> None:
-        lab.fabric.set_link("a", "b", LinkPolicy(delay_s=0.03))
-        lab.fabric.set_link("b", "a", LinkPolicy(delay_s=0.02))
+    async def scenario(lab: NetworkLab) -> None:
+        lab.network.set_link("a", "b", LinkPolicy(delay_s=0.03))
+        lab.network.set_link("b", "a", LinkPolicy(delay_s=0.02))
         durations_s = [1.0]
         while durations_s[-1] >= 0.149:  # Three round trips would take 0.15 s.
             start = time.perf_counter()
@@ -259,8 +256,8 @@ def test_handshake_costs_one_round_trip() -> None:
 
 
 def test_jitter_preserves_order() -> None:
-    async def scenario(lab: FabricLab) -> None:
-        lab.fabric.set_link("a", "b", LinkPolicy(delay_s=0.01, jitter_s=0.01))
+    async def scenario(lab: NetworkLab) -> None:
+        lab.network.set_link("a", "b", LinkPolicy(delay_s=0.01, jitter_s=0.01))
         reader, writer = await lab.dial()
         sent = b""
         for i in range(200):
@@ -269,28 +266,6 @@ def test_jitter_preserves_order() -> None:
             writer.write(piece)
             await asyncio.sleep(0.0005)
         assert await reader.readexactly(len(sent)) == sent
-
-    run(scenario)
-
-
-def test_rate_limits_throughput() -> None:
-    async def scenario(lab: FabricLab) -> None:
-        lab.fabric.set_link("a", "b", LinkPolicy(rate_bps=4e6))
-        streams = await lab.dial()
-        assert await measure_fastest_round_trip(streams, 0.99, b"x" * 250_000) >= 0.48  # 2 Mbit at 4 Mbit/s
-
-    run(scenario)
-
-
-def test_connections_share_link_rate() -> None:
-    async def scenario(lab: FabricLab) -> None:
-        lab.fabric.set_link("a", "b", LinkPolicy(rate_bps=8e6))
-        first, second = await lab.dial(), await lab.dial()
-        durations_s = [1.0]
-        while durations_s[-1] >= 0.79:
-            both = await asyncio.gather(round_trip(first, b"x" * 200_000), round_trip(second, b"y" * 200_000))
-            durations_s.append(max(both))
-        assert min(durations_s) >= 0.38
 
     run(scenario)
 
@@ -305,10 +280,10 @@ def test_loss_stalls_for_retransmission_timeout(monkeypatch: pytest.MonkeyPatch)
 
     monkeypatch.setattr(DirectedLink, "sample_retransmission_delay_s", record_stall)
 
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         streams = await lab.dial()
         await round_trip(streams)
-        lab.fabric.set_link("a", "b", LinkPolicy(loss=0.3))
+        lab.network.set_link("a", "b", LinkPolicy(loss=0.3))
         stalls_s.clear()
         durations_s = [
             await round_trip(streams) for _ in range(20)
@@ -321,14 +296,14 @@ def test_loss_stalls_for_retransmission_timeout(monkeypatch: pytest.MonkeyPatch)
 
 
 def test_partition_holds_data_until_healed() -> None:
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         reader, writer = await lab.dial()
         await round_trip((reader, writer))
-        lab.fabric.set_link("a", "b", CUT)
+        lab.network.set_link("a", "b", CUT)
         writer.write(b"held")
         assert await receives_nothing(reader, 0.3)
         assert bytes(lab.received) == b"ping"
-        lab.fabric.set_link("a", "b", LinkPolicy())
+        lab.network.set_link("a", "b", LinkPolicy())
         assert await reader.readexactly(4) == b"held"
 
     run(scenario)
@@ -341,43 +316,43 @@ def test_in_flight_data_survives_partition(
     feed = Pipe.feed
     monkeypatch.setattr(Pipe, "feed", lambda pipe, data: (fed_chunks.append(data), feed(pipe, data)))
 
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         reader, writer = await lab.dial()
         await round_trip((reader, writer))
         slow = LinkPolicy(delay_s=0.3)
-        lab.fabric.set_link("a", "b", slow)
+        lab.network.set_link("a", "b", slow)
         writer.write(b"left")
         await until(lambda: b"left" in fed_chunks)
-        lab.fabric.set_link("a", "b", replace(slow, cut=True))
+        lab.network.set_link("a", "b", replace(slow, cut=True))
         writer.write(b"late")
         assert await reader.readexactly(4) == b"left"
         assert await receives_nothing(reader, 0.5)
         assert bytes(lab.received) == b"pingleft"
-        lab.fabric.set_link("a", "b", slow)
+        lab.network.set_link("a", "b", slow)
         assert await reader.readexactly(4) == b"late"
 
     run(scenario)
 
 
 def test_mtu_black_hole_blocks_large_chunks() -> None:
-    async def scenario(lab: FabricLab) -> None:
-        lab.fabric.set_link("a", "b", LinkPolicy(largest_bytes=100))
+    async def scenario(lab: NetworkLab) -> None:
+        lab.network.set_link("a", "b", LinkPolicy(largest_bytes=100))
         reader, writer = await lab.dial()
         await round_trip((reader, writer))
         writer.write(b"x" * 200)
         assert await receives_nothing(reader, 0.3)
         await round_trip(await lab.dial())
-        lab.fabric.set_link("a", "b", LinkPolicy())
+        lab.network.set_link("a", "b", LinkPolicy())
         assert await reader.readexactly(200) == b"x" * 200
 
     run(scenario)
 
 
 def test_partition_can_be_one_way() -> None:
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         reader, writer = await lab.dial()
         await round_trip((reader, writer))
-        lab.fabric.set_link("b", "a", CUT)
+        lab.network.set_link("b", "a", CUT)
         writer.write(b"heard")
         await until(lambda: bytes(lab.received) == b"pingheard")
         assert await receives_nothing(reader, 0.2)
@@ -386,35 +361,35 @@ def test_partition_can_be_one_way() -> None:
 
 
 def test_partition_does_not_affect_third_machine() -> None:
-    async def scenario(lab: FabricLab) -> None:
-        lab.fabric.set_link("a", "b", CUT)
+    async def scenario(lab: NetworkLab) -> None:
+        lab.network.set_link("a", "b", CUT)
         await round_trip(await lab.dial(C_HOST))
 
     run(scenario)
 
 
 def test_handshake_completes_after_partition_heals() -> None:
-    async def scenario(lab: FabricLab) -> None:
-        lab.fabric.set_link("b", "a", CUT)
+    async def scenario(lab: NetworkLab) -> None:
+        lab.network.set_link("b", "a", CUT)
         reader, writer = await lab.dial()
         writer.write(b"late")
         assert await receives_nothing(reader, 0.3)
         assert lab.peers == []
-        lab.fabric.set_link("b", "a", LinkPolicy())
+        lab.network.set_link("b", "a", LinkPolicy())
         assert await reader.readexactly(4) == b"late"
 
     run(scenario)
 
 
 def test_abandoned_connection_delivers_no_data() -> None:
-    async def scenario(lab: FabricLab) -> None:
-        lab.fabric.set_link("a", "b", CUT)
+    async def scenario(lab: NetworkLab) -> None:
+        lab.network.set_link("a", "b", CUT)
         _, writer = await lab.dial()
         writer.write(b"ghost")
         await writer.drain()
         writer.close()
-        await until(lambda: lab.fabric.flows() == [])
-        lab.fabric.set_link("a", "b", LinkPolicy())
+        await until(lambda: lab.network.connections == [])
+        lab.network.set_link("a", "b", LinkPolicy())
         await round_trip(await lab.dial())
         assert bytes(lab.received) == b"ping"
 
@@ -422,11 +397,11 @@ def test_abandoned_connection_delivers_no_data() -> None:
 
 
 def test_powered_off_machine_hangs_connections() -> None:
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         old = await lab.dial()
         await round_trip(old)
-        lab.fabric.power("b", False)
-        await lab.fabric.withdraw("b", lab.port)
+        lab.network.power("b", False)
+        await lab.network.withdraw("b", lab.port)
         old[1].write(b"anyone?")
         assert await receives_nothing(old[0], 0.2)
         new = await lab.dial()
@@ -438,9 +413,9 @@ def test_powered_off_machine_hangs_connections() -> None:
 
 
 def test_withdrawn_port_hangs_after_power_off() -> None:
-    async def scenario(lab: FabricLab) -> None:
-        await lab.fabric.withdraw("b", lab.port)
-        lab.fabric.power("b", False)
+    async def scenario(lab: NetworkLab) -> None:
+        await lab.network.withdraw("b", lab.port)
+        lab.network.power("b", False)
         streams: list[Streams] = []
 
         async def connect_with_retry() -> None:
@@ -457,12 +432,12 @@ def test_withdrawn_port_hangs_after_power_off() -> None:
 
 
 def test_power_on_resets_old_connections() -> None:
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         reader, writer = await lab.dial()
         await round_trip((reader, writer))
-        lab.fabric.power("b", False)
+        lab.network.power("b", False)
         assert await receives_nothing(reader, 0.1)
-        lab.fabric.power("b", True)
+        lab.network.power("b", True)
         with pytest.raises(ConnectionResetError):
             await reader.read(1)
         await round_trip(await lab.dial())
@@ -471,8 +446,8 @@ def test_power_on_resets_old_connections() -> None:
 
 
 def test_withdrawn_port_refuses_connections() -> None:
-    async def scenario(lab: FabricLab) -> None:
-        await lab.fabric.withdraw("b", lab.port)
+    async def scenario(lab: NetworkLab) -> None:
+        await lab.network.withdraw("b", lab.port)
         with pytest.raises(ConnectionRefusedError):
             await lab.dial()
 
@@ -480,9 +455,9 @@ def test_withdrawn_port_refuses_connections() -> None:
 
 
 def test_dead_internal_server_resets_connection() -> None:
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         port = free_port(B_HOST)
-        await lab.fabric.expose("b", port, ("127.0.0.1", free_port()))
+        await lab.network.expose("b", port, ("127.0.0.1", free_port()))
         reader, _ = await lab.dial(port=port)
         with pytest.raises(ConnectionResetError):
             await reader.read(1)
@@ -491,19 +466,19 @@ def test_dead_internal_server_resets_connection() -> None:
 
 
 def test_half_closed_connection_receives_response() -> None:
-    async def scenario(lab: FabricLab) -> None:
-        lab.fabric.set_link("a", "b", LinkPolicy(delay_s=0.02))
+    async def scenario(lab: NetworkLab) -> None:
+        lab.network.set_link("a", "b", LinkPolicy(delay_s=0.02))
         reader, writer = await lab.dial()
         writer.write(b"question")
         writer.write_eof()
         assert await reader.read() == b"question"
-        await until(lambda: lab.fabric.flows() == [])
+        await until(lambda: lab.network.connections == [])
 
     run(scenario)
 
 
 def test_client_reset_reaches_server() -> None:
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         import socket
         import struct
 
@@ -513,16 +488,16 @@ def test_client_reset_reaches_server() -> None:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         writer.transport.abort()
         await until(lambda: bytes(lab.received).endswith(b"<reset>"))
-        await until(lambda: lab.fabric.flows() == [])
+        await until(lambda: lab.network.connections == [])
 
     run(scenario)
 
 
 def test_partition_applies_backpressure() -> None:
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         reader, writer = await lab.dial()
         await round_trip((reader, writer))
-        lab.fabric.set_link("a", "b", CUT)
+        lab.network.set_link("a", "b", CUT)
         blob = b"z" * (1 << 20)
         sent = 0
         with pytest.raises(TimeoutError):
@@ -537,7 +512,7 @@ def test_partition_applies_backpressure() -> None:
 
 
 def test_unimpaired_link_is_fast() -> None:
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         streams = await lab.dial()
         await measure_fastest_round_trip(streams, 0.002)  # both directions; 0.13 ms on an idle machine
         size = 50_000_000
@@ -557,25 +532,25 @@ def test_unimpaired_link_is_fast() -> None:
 
 
 def test_port_conflict_error_names_address() -> None:
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         other = await asyncio.start_server(lambda r, w: None, C_HOST, 0)
         port = other.sockets[0].getsockname()[1]
         with pytest.raises(PortTaken, match=rf"c cannot listen on {C_HOST}:{port}"):
-            await lab.fabric.expose("c", port, ("127.0.0.1", 1))
+            await lab.network.expose("c", port, ("127.0.0.1", 1))
         other.close()
 
     run(scenario)
 
 
 def test_unknown_machine_error_lists_machines() -> None:
-    async def scenario(lab: FabricLab) -> None:
+    async def scenario(lab: NetworkLab) -> None:
         with pytest.raises(ValueError, match=r"machine 'd'.*a, b, c"):
-            lab.fabric.set_link("a", "d", CUT)
+            lab.network.set_link("a", "d", CUT)
 
     run(scenario)
 
 
-@pytest.mark.parametrize("bad", [{"delay_s": -1}, {"loss": 1.0}, {"loss": -0.1}, {"rate_bps": 0}])
+@pytest.mark.parametrize("bad", [{"delay_s": -1}, {"loss": 1.0}, {"loss": -0.1}])
 def test_out_of_range_link_policy_is_rejected(bad: dict[str, float]) -> None:
     with pytest.raises(ValueError, match="link"):
         LinkPolicy(**bad)  # type: ignore[arg-type]

@@ -1,6 +1,6 @@
-"""The emulated network: TCP relays between loopback addresses, with latency, loss, rate limits and partitions.
+"""The emulated network: TCP relays between loopback addresses, with latency, loss and partitions.
 
-Each server listens on an internal port of 127.0.0.1. The fabric *exposes* it by listening at the machine's
+Each server listens on an internal port of 127.0.0.1. The emulated network *exposes* it by listening at the machine's
 loopback address and relaying. Every connection is attributed to its source machine, so that each direction
 follows the policy of the link between the two machines.
 """
@@ -8,19 +8,16 @@ follows the policy of the link between the two machines.
 import asyncio
 import contextlib
 import socket
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from random import Random
-from typing import Any
 
 from meshlab.base.errors import LiveError
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.links import DirectedLink, LinkPolicy
-from meshlab.emulate.network.relays import Flow, Relay
-from meshlab.emulate.network.sockets import Listener
+from meshlab.emulate.network.relays import Relay
+from meshlab.emulate.network.sockets import Address, Listener, connect_from
 from meshlab.emulate.network.sources import find_client_pid
-
-__all__ = ["OUTSIDE", "ConnectionAttempt", "Fabric", "LinkPolicy", "PortTaken", "Traffic"]
 
 OUTSIDE = "outside"
 """The source name for connections from the user's programs, as opposed to emulated machines."""
@@ -28,15 +25,6 @@ OUTSIDE = "outside"
 
 class PortTaken(LiveError):
     """Another program is using an address and port that a machine needs."""
-
-
-@dataclass
-class Traffic:
-    """Total connections and bytes from one machine to one port of another."""
-
-    connections: int = 0
-    sent_bytes: int = 0
-    received_bytes: int = 0
 
 
 @dataclass(frozen=True)
@@ -61,7 +49,7 @@ class _ExposedPort:
     listener: Listener | None
 
 
-class Fabric:
+class EmulatedNetwork:
     """All links and exposed ports of an emulated cluster. Use it from a single event loop.
 
     Parameters
@@ -88,11 +76,10 @@ class Fabric:
         self._powered_off: set[str] = set()
         self._public_addresses: dict[str, str | None] = {}
         """The public address, if any, of each machine whose private address is closed to the outside."""
-        self._black_hole = DirectedLink(OUTSIDE, OUTSIDE, self._random)
+        self._black_hole = DirectedLink(self._random)
         self._black_hole.change(down=True)
         self._relays: dict[Relay, None] = {}
         """The open connections, as an ordered set."""
-        self._traffic: dict[tuple[str, str, int], Traffic] = {}
         self._listeners: list[Listener] = []
         self._closed = False
         self.filters: dict[str, Callable[[ConnectionAttempt], bool]] = {}
@@ -216,13 +203,10 @@ class Fabric:
         if entry.listener is not None or self._closed:
             return
 
-        def serve_connection(
-            client_socket: socket.socket, peer: tuple[str, int]
-        ) -> Coroutine[Any, Any, None]:
-            return self._create_relay(entry.machine, host, port).serve(client_socket, peer)
-
         try:
-            entry.listener = Listener(host, port, serve_connection)
+            entry.listener = Listener(
+                host, port, lambda client, peer: self._serve(entry.machine, client, peer)
+            )
         except OSError as error:
             entry.target = None
             raise PortTaken(
@@ -249,10 +233,9 @@ class Fabric:
 
     def reset_connections(self, machine: str, port: int) -> None:
         """Reset all open connections to a machine's port."""
-        for relay in [
-            candidate for candidate in self._relays if (candidate.target, candidate.port) == (machine, port)
-        ]:
-            relay.reset()
+        for relay in self.connections:
+            if (relay.target, relay.port) == (machine, port):
+                relay.reset()
 
     @staticmethod
     def _close_listener(entry: _ExposedPort) -> None:
@@ -260,49 +243,34 @@ class Fabric:
             entry.listener.close()
             entry.listener = None
 
-    def _create_relay(self, machine: str, host: str, port: int) -> Relay:
-        def dial(source: str) -> tuple[tuple[str, int], str | None] | None:
+    async def _serve(self, machine: str, client_socket: socket.socket, peer: Address) -> None:
+        """Attribute a new connection to its source, and relay it until it closes."""
+        host, port = client_socket.getsockname()
+        pid = None
+        source = self._machines_by_host.get(peer[0])
+        if source is None:
+            pid = find_client_pid(peer, (host, port), self._machines_by_pid)
+            source = OUTSIDE if pid is None else self._machines_by_pid[pid]
+
+        async def connect() -> socket.socket:
             entry = self._ports.get((host, port))
             if entry is None or entry.target is None:
-                return None
-            return entry.target, self._hosts.get(source)
+                raise ConnectionRefusedError
+            return await connect_from(*entry.target, self._hosts.get(source))
 
-        pid: int | None = None
-
-        def identify_source(client: tuple[str, int], server: tuple[str, int]) -> str:
-            nonlocal pid
-            if client[0] in self._machines_by_host:
-                return self._machines_by_host[client[0]]
-            pid = find_client_pid(client, server, self._machines_by_pid)
-            return OUTSIDE if pid is None else self._machines_by_pid[pid]
-
-        def start(relay: Relay) -> None:
-            self._relays[relay] = None
-            key = (relay.source, machine, port)
-            self._traffic.setdefault(key, Traffic()).connections += 1
-
-        return Relay(
-            machine,
-            host,
-            port,
-            locate=identify_source,
-            links=lambda source, target: self._route(ConnectionAttempt(source, pid, target, host, port)),
-            dial=dial,
-            on_start=start,
-            on_end=self._on_relay_closed,
+        relay = Relay(
+            source, machine, port, *self._route(ConnectionAttempt(source, pid, machine, host, port))
         )
-
-    def _on_relay_closed(self, relay: Relay) -> None:
-        self._relays.pop(relay, None)
-        flow = relay.flow()
-        total = self._traffic[(relay.source, relay.target, relay.port)]
-        total.sent_bytes += flow.sent_bytes
-        total.received_bytes += flow.received_bytes
+        self._relays[relay] = None
+        try:
+            await relay.serve(client_socket, connect)
+        finally:
+            del self._relays[relay]
 
     def _get_link(self, source: str, target: str) -> DirectedLink:
         link = self._links.get((source, target))
         if link is None:
-            link = self._links[(source, target)] = DirectedLink(source, target, self._random)
+            link = self._links[(source, target)] = DirectedLink(self._random)
             link.change(down=source in self._powered_off or target in self._powered_off)
         return link
 
@@ -355,21 +323,10 @@ class Fabric:
         """Whether a machine has power."""
         return self._require_machine(machine) not in self._powered_off
 
-    def flows(self) -> list[Flow]:
+    @property
+    def connections(self) -> list[Relay]:
         """The open connections, oldest first."""
-        return [relay.flow() for relay in self._relays]
-
-    def traffic(self) -> dict[tuple[str, str, int], Traffic]:
-        """Connections and bytes so far by (source, target, port), open connections included."""
-        totals = {
-            key: Traffic(t.connections, t.sent_bytes, t.received_bytes)
-            for key, t in sorted(self._traffic.items())
-        }
-        for flow in self.flows():
-            total = totals[(flow.source, flow.target, flow.port)]
-            total.sent_bytes += flow.sent_bytes
-            total.received_bytes += flow.received_bytes
-        return totals
+        return list(self._relays)
 
     async def close(self) -> None:
         """Close all ports and connections, and wait until their sockets are closed."""
