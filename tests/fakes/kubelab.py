@@ -150,6 +150,12 @@ class FakeRuntime:
         return self.address_of(pod_key)
 
 
+async def wait_until_ready(server: ApiServer | ApiServerProcess) -> None:
+    async with asyncio.timeout(WAIT_TIMEOUT_S):
+        while not await server.is_ready():  # noqa: ASYNC110 - there is no event
+            await asyncio.sleep(0.05)
+
+
 def make_node_facts(name: str, zone: str, address: str) -> NodeFacts:
     labels = {"topology.kubernetes.io/zone": zone, "topology.kubernetes.io/region": "lab"}
     return NodeFacts(name, address, labels, provider_id=f"lab:///{zone}/{name}")
@@ -277,7 +283,7 @@ class KubeLab:
         self._etcd_clients.append(client)
         server = ApiServer(EtcdStorage(client), self.authority.issue_serving_tls(), dial=self.dial, **options)
         await server.start()
-        await server.wait_ready(WAIT_TIMEOUT_S)
+        await wait_until_ready(server)
         self.servers.append(server)
         return server
 
@@ -383,7 +389,7 @@ class RealKubeLab(KubeLab):
         server = ApiServerProcess(etcd, tls, self._make_static_pod("kube-apiserver"))
         await server.start()
         self.servers.append(server)  # type: ignore[arg-type]
-        await server.wait_ready(WAIT_TIMEOUT_S)
+        await wait_until_ready(server)
         return server
 
     async def add_manager(self, name: str) -> Any:

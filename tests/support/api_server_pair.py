@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from fakes.kubelab import KubeLab
+from fakes.kubelab import KubeLab, wait_until_ready
 from meshlab.emulate.kubernetes.upstream.server import ApiServerProcess, EtcdAccess
 from meshlab.emulate.kubernetes.upstream.static_pod import StaticPod
 from meshlab.emulate.processes.processes import ProcessTable
@@ -29,7 +29,7 @@ def emulated_and_real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tupl
         process = ApiServerProcess(EtcdAccess(real.etcd_url), real.authority.issue_serving_tls(), pod)
         real.run(process.start())
         try:
-            real.run(process.wait_ready(), 70.0)
+            real.run(wait_until_ready(process))
             real.servers.append(process)  # type: ignore[arg-type]
             (real.folder / "kubeconfig.json").write_text(json.dumps(real.kubeconfig()))
             for lab in (emulated, real):

@@ -8,7 +8,7 @@ import threading
 from typing import Any
 
 from fakes import pki
-from fakes.kubelab import KubeLab, count_connections, wait_for
+from fakes.kubelab import KubeLab, count_connections, wait_for, wait_until_ready
 from fakes.memory_storage import MemoryStorage
 from fakes.scripted_faults import ScriptedFaultInjector
 from meshlab.emulate.kubernetes.server.apiserver import ApiServer
@@ -44,7 +44,7 @@ class ApiServerGroup:
             fault_injector=self.fault_injector,
         )
         await server.start()
-        await server.wait_ready(WAIT_TIMEOUT_S)
+        await wait_until_ready(server)
         return server
 
     def add(self, storage: MemoryStorage | None = None) -> str:

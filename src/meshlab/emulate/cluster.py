@@ -7,10 +7,8 @@ addresses.
 
 import asyncio
 import contextlib
-import hashlib
 import math
 import shutil
-import uuid
 from collections.abc import Callable
 from dataclasses import replace
 from ipaddress import IPv4Network
@@ -414,8 +412,6 @@ def _build_hardware(
 ) -> Hardware:
     # A replacement instance gets a new hardware identity, even at the same address.
     identity = f"{topology.name}/{machine_spec.name}" + (f"/{instance.id}" if instance else "")
-    # Bytes 0-15 become the UUID, 16-20 the MAC address and 21-23 the disk serial numbers.
-    digest = hashlib.sha256(identity.encode()).digest()
     site = next(s for s in topology.sites if s.name == machine_spec.site)
     zone = next((z for z in topology.zones if z.name == machine_spec.zone), None)
     # A disk of unstated size is the default EBS volume, or on bare metal large enough for the workloads.
@@ -429,19 +425,13 @@ def _build_hardware(
             disk.name,
             int((launched_bytes if disk is system_disk else None) or disk.size or default_size_bytes),
             "sata" if disk.medium in ("ssd", "hdd") and not instance else "nvme",
-            serial=f"EMU{digest[21:24].hex().upper()}{number}",
             rotational=disk.medium == "hdd",
         )
-        for number, disk in enumerate(
-            (system_disk, *(disk for disk in machine_spec.disks if disk is not system_disk))
-        )
+        for disk in (system_disk, *(disk for disk in machine_spec.disks if disk is not system_disk))
     )
     return Hardware(
         name=machine_spec.name,
         address=machine_spec.address,
-        uuid=str(uuid.UUID(bytes=digest[:16], version=4)),
-        # 0x02 marks a locally administered unicast address.
-        mac=":".join(f"{byte:02x}" for byte in (0x02, *digest[16:21])),
         network=(zone.subnet if zone else "")
         or site.network
         or str(find_private_range(machine_spec.address)),
@@ -457,4 +447,4 @@ def _build_hardware(
         talos=(instance and instance.talos) or topology.versions.talos,
         disks=disks,
         memory_bytes=_resolve_cores_and_memory(topology, machine_spec)[1],
-    )
+    ).with_identity(identity)

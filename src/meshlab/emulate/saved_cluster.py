@@ -18,6 +18,7 @@ from aiohttp import web
 from meshlab.emulate.kubernetes.objects import protobuf, selectors, status
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.server import tables
+from meshlab.emulate.kubernetes.server.credentials import build_kubeconfig
 from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo, is_resource_path, parse_request
 from meshlab.emulate.kubernetes.server.responses import (
     JSON,
@@ -83,18 +84,9 @@ class SavedCluster:
 
     def kubeconfig(self, address: str) -> Object:
         """Return a kubeconfig for this server."""
-        name = "incident"
         ca_data = base64.b64encode(self._ca.certificate.encode()).decode()
-        return {
-            "apiVersion": "v1",
-            "kind": "Config",
-            "current-context": name,
-            "clusters": [
-                {"name": name, "cluster": {"server": address, "certificate-authority-data": ca_data}}
-            ],
-            "users": [{"name": name, "user": {"token": self.token}}],
-            "contexts": [{"name": name, "context": {"cluster": name, "user": name}}],
-        }
+        cluster = {"server": address, "certificate-authority-data": ca_data}
+        return build_kubeconfig("incident", cluster, "incident", {"token": self.token})
 
     async def handle(self, request: web.Request) -> web.StreamResponse:
         """Handle a request. API errors are returned as Status objects."""

@@ -5,13 +5,12 @@ The checks should pass on any host. `Accuracy.measure` runs them.
 
 from typing import Any
 
+from meshlab.validation.etcd.trials import MAX_ELECTION_TIMEOUTS
 from meshlab.validation.experiment import Experiment
 from meshlab.validation.runner import measure_real_system, simulate_samples
 
 LEADER_KILL_COUNT = 3
 REPLICATES = 300
-MAX_ELECTION_TIMEOUTS = 15.0
-"""An election that takes more than this many election timeouts counts as failed."""
 
 
 async def run_quick_validation(kills: int = LEADER_KILL_COUNT, *, progress: bool = False) -> dict[str, Any]:

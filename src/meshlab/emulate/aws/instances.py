@@ -15,6 +15,7 @@ from typing import Any
 from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.settings import AwsTimings
 from meshlab.emulate.aws.wire import AwsFault
+from meshlab.emulate.processes.tasks import cancel_and_wait
 
 _LOG = logging.getLogger(__name__)
 
@@ -83,6 +84,9 @@ class _InstanceRecord:
     """The timer of the pending state transition, if any."""
 
 
+Transition = Callable[[_InstanceRecord], Awaitable[None]]
+
+
 class InstanceManager:
     """The instances of one account and their states.
 
@@ -139,47 +143,23 @@ class InstanceManager:
     def start(self, ids: list[str]) -> list[dict[str, Any]]:
         """StartInstances: only a stopped instance can be started. Starting a running one changes nothing."""
         self._require_state(ids, ("stopped", "running", "pending"), "started")
-        changes = [
-            self._begin_transition(i, "pending")
-            if self._records[i].state == "stopped"
-            else self._describe_unchanged(i)
-            for i in ids
-        ]
-        for instance_id in ids:
-            record = self._records[instance_id]
-            if record.state == "pending" and record.task is None:
-                self._schedule_transition(record, self._timings.pending_s, self._become_running)
-        return changes
+        return self._begin_transition(
+            ids, ("stopped",), "pending", self._timings.pending_s, self._become_running
+        )
 
     def stop(self, ids: list[str]) -> list[dict[str, Any]]:
         """StopInstances: a pending instance cannot be stopped (IncorrectInstanceState)."""
         self._require_state(ids, ("running", "stopping", "stopped"), "stopped")
-        changes = [
-            self._begin_transition(i, "stopping")
-            if self._records[i].state == "running"
-            else self._describe_unchanged(i)
-            for i in ids
-        ]
-        for instance_id in ids:
-            record = self._records[instance_id]
-            if record.state == "stopping" and record.task is None:
-                _mark_user_initiated(record)
-                self._schedule_transition(record, self._timings.stopping_s, self._become_stopped)
-        return changes
+        return self._begin_transition(
+            ids, ("running",), "stopping", self._timings.stopping_s, self._become_stopped
+        )
 
     def terminate(self, ids: list[str]) -> list[dict[str, Any]]:
         """TerminateInstances: from any state; repeating it changes nothing."""
         self._require_state(ids, tuple(STATE_CODES), "terminated")
-        changes = []
-        for instance_id in ids:
-            record = self._records[instance_id]
-            if record.state in ("shutting-down", "terminated"):
-                changes.append(self._describe_unchanged(instance_id))
-                continue
-            changes.append(self._begin_transition(instance_id, "shutting-down"))
-            _mark_user_initiated(record)
-            self._schedule_transition(record, self._timings.shutting_down_s, self._become_terminated)
-        return changes
+        sources = ("pending", "running", "stopping", "stopped")
+        delay_s = self._timings.shutting_down_s
+        return self._begin_transition(ids, sources, "shutting-down", delay_s, self._become_terminated)
 
     async def reboot(self, ids: list[str]) -> None:
         """RebootInstances: the state stays running."""
@@ -260,10 +240,7 @@ class InstanceManager:
 
     async def close(self) -> None:
         """Cancel all pending transitions."""
-        tasks = [record.task for record in self._records.values() if record.task is not None]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*(record.task for record in self._records.values()))
 
     def _require_state(self, ids: list[str], states: tuple[str, ...], verb: str) -> None:
         for instance_id in ids:
@@ -279,33 +256,38 @@ class InstanceManager:
                     f"(current state: {record.state})",
                 )
 
-    def _describe_unchanged(self, instance_id: str) -> dict[str, Any]:
-        state = self._records[instance_id].state
-        description = {"Code": STATE_CODES[state], "Name": state}
-        return {"InstanceId": instance_id, "PreviousState": description, "CurrentState": dict(description)}
-
-    def _begin_transition(self, instance_id: str, state: str) -> dict[str, Any]:
-        record = self._records[instance_id]
-        previous_state = record.state
-        if record.task is not None:
-            record.task.cancel()
-            record.task = None
-        record.reason = ""
-        record.reason_code = ""
-        self._set_state(record, state)
+    def _describe_change(self, instance_id: str, previous_state: str) -> dict[str, Any]:
+        current_state = self._records[instance_id].state
         return {
             "InstanceId": instance_id,
             "PreviousState": {"Code": STATE_CODES[previous_state], "Name": previous_state},
-            "CurrentState": {"Code": STATE_CODES[state], "Name": state},
+            "CurrentState": {"Code": STATE_CODES[current_state], "Name": current_state},
         }
+
+    def _begin_transition(
+        self, ids: list[str], sources: tuple[str, ...], state: str, delay_s: float, change: Transition
+    ) -> list[dict[str, Any]]:
+        """Put the instances that are in one of the `sources` into `state`, and schedule the `change` that ends it."""
+        changes = []
+        for instance_id in ids:
+            record = self._records[instance_id]
+            previous_state = record.state
+            if previous_state in sources:
+                if record.task is not None:
+                    record.task.cancel()
+                record.reason = record.reason_code = ""
+                if state != "pending":
+                    _mark_user_initiated(record)
+                self._set_state(record, state)
+                self._schedule_transition(record, delay_s, change)
+            changes.append(self._describe_change(instance_id, previous_state))
+        return changes
 
     def _set_state(self, record: _InstanceRecord, state: str) -> None:
         record.state, record.state_changed_at = state, self._now()
         self._on_change()
 
-    def _schedule_transition(
-        self, record: _InstanceRecord, delay_s: float, change: Callable[[_InstanceRecord], Awaitable[None]]
-    ) -> None:
+    def _schedule_transition(self, record: _InstanceRecord, delay_s: float, change: Transition) -> None:
         async def run() -> None:
             await self._sleep(delay_s)
             record.task = None  # Other requests can no longer cancel this transition.

@@ -1,10 +1,7 @@
 """Swap an emulated bare-metal server for another one, as an operator does after a hardware failure."""
 
 import asyncio
-import hashlib
 import shutil
-import uuid
-from dataclasses import replace
 
 from meshlab.emulate.cluster import EmulatedCluster
 from meshlab.emulate.faults.interface import FaultRequest, InjectedFault, require_name
@@ -24,17 +21,7 @@ async def replace_hardware(cluster: EmulatedCluster, request: FaultRequest) -> I
         raise MeshlabError(f"{name} is an EC2 instance: `meshlab apply` replaces one that was terminated")
     if old.powered:
         raise MeshlabError(f"{name} is running: only a machine that is powered off can be replaced")
-    # Bytes 0-15 become the UUID, 16-20 the MAC address and 21-23 the disk serial numbers.
-    digest = hashlib.sha256(old.hardware.uuid.encode()).digest()
-    hardware = replace(
-        old.hardware,
-        uuid=str(uuid.UUID(bytes=digest[:16], version=4)),
-        mac=":".join(f"{byte:02x}" for byte in (0x02, *digest[16:21])),
-        disks=tuple(
-            replace(disk, serial=f"EMU{digest[21:24].hex().upper()}{number}")
-            for number, disk in enumerate(old.hardware.disks)
-        ),
-    )
+    hardware = old.hardware.with_identity(old.hardware.uuid)
     shutil.rmtree(old.directory, ignore_errors=True)
     machine = Machine(hardware, cluster.site, old.directory)  # It takes the old one's place in the site.
     await set_power(cluster, name, powered=True)

@@ -6,6 +6,7 @@ import secrets
 from collections.abc import AsyncIterator, Callable
 from typing import TYPE_CHECKING, Any
 
+from meshlab.emulate.kubernetes.server.credentials import build_kubeconfig
 from meshlab.emulate.omni.middleware import get_metadata
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.disk import BASE62
@@ -13,6 +14,7 @@ from meshlab.live import yaml_text
 from meshlab.live._generated import common_pb2, omni_management_pb2, omni_specs_pb2
 from meshlab.live.omni import resources as types
 from meshlab.live.secret import Secret
+from meshlab.live.talos.secrets_bundle import encode
 
 if TYPE_CHECKING:
     from meshlab.emulate.cosi.store import ResourceStore
@@ -93,22 +95,13 @@ class ManagementService:
         ttl_s = request.service_account_ttl.ToSeconds()
         if not 0 < ttl_s <= MAX_TTL_S:
             raise TalosRpcError("INVALID_ARGUMENT", "service account ttl is not set, or too long")
-        from meshlab.live.talos.secrets_bundle import encode
-
         name = f"meshlab-{cluster}-{user}"
         token = self._proxy.issue_token(cluster, user, list(request.service_account_groups), ttl_s)
         server = {
             "server": f"https://127.0.0.1:{self._proxy.port}",
             "certificate-authority-data": encode(self._proxy.ca_certificate),
         }
-        document = {
-            "apiVersion": "v1",
-            "kind": "Config",
-            "current-context": name,
-            "clusters": [{"name": name, "cluster": server}],
-            "contexts": [{"name": name, "context": {"cluster": name, "namespace": "default", "user": name}}],
-            "users": [{"name": name, "user": {"token": token}}],
-        }
+        document = build_kubeconfig(name, server, name, {"token": token})
         return management.KubeconfigResponse(kubeconfig=yaml_text.dump(document).encode())
 
     async def CreateJoinToken(self, request: Any, context: Any, identity: str) -> Any:

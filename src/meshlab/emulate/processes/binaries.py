@@ -34,7 +34,6 @@ class MissingBinary(MeshlabError):
         hint = _INSTALL_HINTS.get(name)
         advice = f"; install it with: {hint}" if hint else ""
         super().__init__(f"{name} was not found on PATH nor in an installed wheel{advice}")
-        self.name = name
 
 
 def _add_exe_suffix(name: str) -> str:

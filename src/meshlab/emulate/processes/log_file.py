@@ -33,6 +33,12 @@ async def stream_chunks(log: Path, tail: int, follow: Callable[[], bool]) -> Asy
             position = 0
 
 
+def describe_tail(log: Path, count: int = 1) -> str:
+    """Return the last lines of a log as one line, for an error message."""
+    lines = log.read_text(errors="replace").splitlines() if log.exists() else []
+    return " / ".join(lines[-count:]) or "(nothing)"
+
+
 def _find_tail_offset(log: Path, lines: int, end: int) -> int:
     """Return the offset of the last `lines` lines before ``end``, counting an unterminated line."""
     if lines == 0:

@@ -108,58 +108,39 @@ class MachineProtocol(Protocol):
     """The interface of `machine.Machine` that its components and other machines use."""
 
     hardware: Hardware
+    name: str
+    site: Site
+    stage: Stage
+    powered: bool
+    ready: bool
+    boot_id: str
+    clock_ahead_s: float
+    config: ConfigView | None
+    config_text: Secret[str] | None
+    mesh: MeshNode | None
+    events: EventLog
+    kernel: KernelLog
+    store: ResourceStore
+    services: ServiceTable
+    directory: Path
+    disk: Disk
+    images: set[tuple[int, int, str]]
+    """The pulled images, as (containerd driver, containerd namespace, image name)."""
+    omni_hostname: str
+    """The hostname that Omni assigns in maintenance mode, or an empty string."""
 
-    @property
-    def name(self) -> str: ...
-    @property
-    def site(self) -> Site: ...
-    @property
-    def stage(self) -> Stage: ...
-    @property
-    def powered(self) -> bool: ...
-    @property
-    def ready(self) -> bool: ...
-    @property
-    def boot_id(self) -> str: ...
-
-    @property
-    def clock_ahead_s(self) -> float: ...
     @property
     def busy(self) -> str | None:
         """The lifecycle operation in progress, such as a reset, or None."""
         ...
 
     @property
-    def config(self) -> ConfigView | None: ...
-    @property
-    def config_text(self) -> Secret[str] | None: ...
-    @property
-    def mesh(self) -> MeshNode | None: ...
-    @property
     def etcd(self) -> EtcdServiceProtocol | None: ...
     @property
     def api(self) -> TalosApiProtocol: ...
-    @property
-    def events(self) -> EventLog: ...
-    @property
-    def kernel(self) -> KernelLog: ...
-    @property
-    def store(self) -> ResourceStore: ...
-    @property
-    def services(self) -> ServiceTable: ...
-    @property
-    def directory(self) -> Path: ...
-    @property
-    def disk(self) -> Disk: ...
-    @property
-    def images(self) -> set[tuple[int, int, str]]:
-        """The pulled images, as (containerd driver, containerd namespace, image name)."""
 
     @property
     def hostname(self) -> str: ...
-
-    omni_hostname: str
-    """The hostname that Omni assigns in maintenance mode, or an empty string."""
 
     @property
     def restarting(self) -> bool: ...

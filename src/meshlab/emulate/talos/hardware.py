@@ -1,7 +1,9 @@
 """Hardware of an emulated machine: its disks, addresses and location."""
 
-from dataclasses import dataclass, field
+import hashlib
+from dataclasses import dataclass, field, replace
 from typing import Literal
+from uuid import UUID
 
 from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.talos.disk_selector import check_selector, select_disks
@@ -63,8 +65,8 @@ class Hardware:
 
     name: str
     address: str
-    uuid: str
-    mac: str
+    uuid: str = ""
+    mac: str = ""
     network: str = "10.0.0.0/8"
     location: str = ""
     other_addresses: tuple[str, ...] = ()
@@ -91,6 +93,18 @@ class Hardware:
     def provider_id(self) -> str:
         """The Node's provider ID in the cloud controller manager's format; empty outside AWS."""
         return f"aws:///{self.zone}/{self.instance_id}" if self.platform == "aws" and self.instance_id else ""
+
+    def with_identity(self, seed: str) -> Hardware:
+        """Return a copy whose UUID, MAC address and disk serial numbers are derived from a text."""
+        digest = hashlib.sha256(seed.encode()).digest()
+        serial = f"EMU{digest[21:24].hex().upper()}"
+        return replace(
+            self,
+            uuid=str(UUID(bytes=digest[:16], version=4)),
+            # 0x02 marks a locally administered unicast address.
+            mac=":".join(f"{byte:02x}" for byte in (0x02, *digest[16:21])),
+            disks=tuple(replace(disk, serial=f"{serial}{number}") for number, disk in enumerate(self.disks)),
+        )
 
 
 def select_install_disk(hardware: Hardware, config: ConfigView) -> str:

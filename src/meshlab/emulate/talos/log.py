@@ -148,10 +148,6 @@ class ServiceTable:
         self.logs.setdefault(name, deque(maxlen=1000)).append(line)
         self._on_change()
 
-    def clear(self) -> None:
-        """Remove all services."""
-        self._services.clear()
-
 
 class KernelLog:
     """The kernel's log since boot, in the form ``talosctl dmesg`` shows."""

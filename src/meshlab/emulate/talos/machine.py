@@ -485,22 +485,17 @@ class Machine:
 
     async def _shut_down(self, request: LifecycleRequest) -> bool:
         """Run the reboot, shutdown or reset sequence. Return True if the machine should boot again."""
-        sequences: dict[str, tuple[str, Stage]] = {
-            "reboot": ("reboot", "rebooting"),
-            "shutdown": ("shutdown", "shutting down"),
-            "reset": ("reset", "resetting"),
-        }
-        sequence, stage = sequences[request.kind]
-        self._set_stage(stage)
+        stages: dict[str, Stage] = {"reboot": "rebooting", "shutdown": "shutting down", "reset": "resetting"}
+        self._set_stage(stages[request.kind])
         self.site.hooks.sync_node(self)
-        self._emit_sequence_event(sequence, "START", request.actor_id)
+        self._emit_sequence_event(request.kind, "START", request.actor_id)
         if request.kind == "reset" and request.graceful:
             await self._leave_cluster()
         pause_s = self.site.timings.shutdown_s / 2
         await asyncio.sleep(pause_s)  # pods stop first, which gives the client time to subscribe to events
         # `talosctl shutdown` and `talosctl reset` wait for this event.
         self.events.publish(pb.TaskEvent(task="stopAllServices", action="START"), request.actor_id)
-        self._emit_sequence_event(sequence, "STOP", request.actor_id)
+        self._emit_sequence_event(request.kind, "STOP", request.actor_id)
         await asyncio.sleep(pause_s)  # let the events reach subscribers
         await self._stop_everything()
         if request.kind == "reset":
@@ -523,10 +518,7 @@ class Machine:
                 self.site.discovery.withdraw(self.config.cluster_id, self.node_id)
 
     async def _stop_everything(self) -> None:
-        for task in list(self._background_tasks):
-            task.cancel()
-        await asyncio.gather(*self._background_tasks, return_exceptions=True)
-        self._background_tasks.clear()
+        await cancel_and_wait(*self._background_tasks)
         await self.site.hooks.stop_kubelet(self)
         await self.site.hooks.stop_control_plane(self)
         if self.etcd is not None:

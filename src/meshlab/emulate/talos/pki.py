@@ -5,12 +5,15 @@ Workers have no CA keys. They get their Talos API certificate from trustd, a ser
 
 from __future__ import annotations
 
+import ipaddress
 import json
 import ssl
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from meshlab.emulate.etcd.member import TlsFiles
+from meshlab.emulate.kubernetes.server.credentials import build_kubeconfig
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.talos.environment import CertificateDefect
 from meshlab.live import yaml_text
@@ -21,7 +24,6 @@ from meshlab.live.talos.pki import CertificateAndKey
 from meshlab.live.talos.secrets_bundle import encode
 
 if TYPE_CHECKING:
-    from meshlab.emulate.etcd.member import TlsFiles
     from meshlab.emulate.talos.environment import MachineProtocol
     from meshlab.live.talos.config_view import ConfigView
 
@@ -37,8 +39,6 @@ def list_certificate_addresses(machine: MachineProtocol) -> list[str]:
 
 def split_sans(entries: list[str]) -> tuple[list[str], list[str]]:
     """Split subject alternative names into DNS names and addresses."""
-    import ipaddress
-
     names = []
     ips = []
     for entry in entries:
@@ -97,8 +97,6 @@ def issue_api_certificate(machine: MachineProtocol, ca: CertificateAndKey) -> Ce
 
 def write_files(directory: Path, ca: str, pair: CertificateAndKey) -> TlsFiles:
     """Write CA, certificate and key for a process that reads files (mode 0600, in a directory of mode 0700)."""
-    from meshlab.emulate.etcd.member import TlsFiles
-
     directory.mkdir(parents=True, exist_ok=True, mode=0o700)
     files = TlsFiles(directory / "ca.crt", directory / "tls.crt", directory / "tls.key")
     for path, text in ((files.ca, ca), (files.cert, pair.certificate), (files.key, pair.key.reveal())):
@@ -153,36 +151,12 @@ def build_admin_kubeconfig(machine: MachineProtocol) -> Secret[str]:
     """Return a ``system:masters`` kubeconfig for the cluster endpoint, valid for one year."""
     config = _require_config(machine)
     pair = issue_kubernetes_certificate(machine, "admin", ["system:masters"], "client")
-    name = config.cluster_name
-    document = {
-        "apiVersion": "v1",
-        "kind": "Config",
-        "clusters": [
-            {
-                "name": name,
-                "cluster": {
-                    "server": config.get_value("cluster.controlPlane.endpoint"),
-                    "certificate-authority-data": encode(config.get_trusted_cas("cluster")),
-                },
-            }
-        ],
-        "users": [
-            {
-                "name": f"admin@{name}",
-                "user": {
-                    "client-certificate-data": encode(pair.certificate),
-                    "client-key-data": encode(pair.key),
-                },
-            }
-        ],
-        "contexts": [
-            {
-                "name": f"admin@{name}",
-                "context": {"cluster": name, "namespace": "default", "user": f"admin@{name}"},
-            }
-        ],
-        "current-context": f"admin@{name}",
+    cluster = {
+        "server": config.get_value("cluster.controlPlane.endpoint"),
+        "certificate-authority-data": encode(config.get_trusted_cas("cluster")),
     }
+    user = {"client-certificate-data": encode(pair.certificate), "client-key-data": encode(pair.key)}
+    document = build_kubeconfig(config.cluster_name, cluster, f"admin@{config.cluster_name}", user)
     return Secret(yaml_text.dump(document), name="kubeconfig")
 
 

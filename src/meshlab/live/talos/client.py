@@ -175,10 +175,6 @@ class TalosClient:
         service = self._storage.DESCRIPTOR.services_by_name["StorageService"]
         return list(self._unwrap_reply("Disks", self._call(service, "Disks")).disks)
 
-    def memory(self) -> Any:
-        """Return ``machine.MemInfo``, in KiB."""
-        return self._call_machine("Memory").meminfo
-
     def read(self, path: str, *, timeout_s: float | None = None) -> bytes:
         """Return the content of a file."""
         return self._read_bytes("Read", self._pb.ReadRequest(path=path), timeout_s=timeout_s)

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from meshlab.emulate.processes.log_file import describe_tail
 from meshlab.validation.api.group import ApiProcesses
 from meshlab.validation.etcd import writers
 from meshlab.validation.etcd.trials import MAX_ELECTION_TIMEOUTS, wait_for_leader_agreement, wait_for_new_term
@@ -66,8 +67,8 @@ async def _run_trial(group: ApiProcesses, experiment: Experiment, rng: random.Ra
     # Client 2i writes to server i, and client 2i + 1 reads from it.
     clients = [client for i in survivors for client in (2 * i, 2 * i + 1)]
     max_wait_s = MAX_ELECTION_TIMEOUTS * experiment.election + 2 * experiment.client_timeout
-    first_success = await _wait_for_first_success(
-        group, clients, fault_time, log_offset, fault_time + max_wait_s
+    first_success = await writers.wait_for_successes(
+        group.request_log, log_offset, clients, fault_time, fault_time + max_wait_s
     )
     await group.etcd.kill(leader)  # Waits for the process to exit.
     await group.etcd.start_member(leader)
@@ -79,44 +80,16 @@ async def _run_trial(group: ApiProcesses, experiment: Experiment, rng: random.Ra
     )
 
 
-async def _wait_for_first_success(
-    group: ApiProcesses, clients: list[int], fault_time: float, log_offset: int, deadline: float
-) -> dict[int, float]:
-    """Return when each client first completed a request that it started after the fault."""
-    first_success: dict[int, float] = {}
-    while time.monotonic() < deadline and len(first_success) < len(clients):
-        await asyncio.sleep(0.1)
-        first_success = {}
-        for request in writers.read_put_log(group.request_log, log_offset):
-            if request.writer in clients and request.succeeded and request.start >= fault_time:
-                first_success.setdefault(request.writer, request.end)
-    return first_success
-
-
 async def _wait_for_clients(group: ApiProcesses, clients: range) -> None:
     """Wait until every client has completed a new request."""
     start = time.monotonic()
-    deadline = start + READY_TIMEOUT_S
-    log_offset = group.request_log.stat().st_size if group.request_log.exists() else 0
-    while True:
-        successful_clients = {
-            request.writer
-            for request in writers.read_put_log(group.request_log, log_offset)
-            if request.succeeded and request.start >= start
-        }
-        if successful_clients >= set(clients):
-            return
-        if time.monotonic() > deadline:
-            unreachable_servers = sorted(
-                {client // 2 for client in clients if client not in successful_clients}
-            )
+    log_offset = writers.get_log_offset(group.request_log)
+    successes = await writers.wait_for_successes(
+        group.request_log, log_offset, clients, start, start + READY_TIMEOUT_S
+    )
+    for client in clients:
+        if client not in successes:
+            tail = describe_tail(group.folder / f"api-{client // 2}.log", 2)
             raise CannotValidate(
-                f"clients cannot reach the API server: {_describe_log_tail(group, unreachable_servers[0])}"
+                f"clients cannot reach the API server: last log lines of API server {client // 2}: {tail}"
             )
-        await asyncio.sleep(0.2)
-
-
-def _describe_log_tail(group: ApiProcesses, server: int) -> str:
-    log = group.folder / f"api-{server}.log"
-    lines = log.read_text(errors="replace").splitlines() if log.exists() else []
-    return f"last log lines of API server {server}: {' / '.join(lines[-2:]) or '(nothing)'}"

@@ -18,6 +18,7 @@ from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.emulated_network import OUTSIDE, EmulatedNetwork, LinkPolicy
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.processes import binaries
+from meshlab.emulate.processes.log_file import describe_tail
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.validation.etcd import disk_stall
 from meshlab.validation.etcd.client import EtcdProbeClient, EtcdProbeStatus
@@ -80,7 +81,6 @@ class EtcdProcesses:
         self._client_ports = [free_port() for _ in self.names]
         self._peer_ports = [free_port() for _ in self.names]
         self._clients: dict[int, EtcdProbeClient] = {}
-        self.ids: dict[int, int] = {}
 
     # Processes
 
@@ -120,8 +120,6 @@ class EtcdProcesses:
             "logger": "zap",
             "log-outputs": "stderr",
         }
-        if binaries.version(self.program) < (3, 5, 0):
-            flags["pre-vote"] = "true"  # the default since 3.5
         command = [str(self.program), *(f"--{flag}={value}" for flag, value in flags.items())]
         await self.processes.spawn(
             self.names[member],
@@ -164,8 +162,8 @@ class EtcdProcesses:
 
     async def close(self) -> None:
         """Terminate all processes and close all connections."""
-        for member in list(self._clients):
-            await self._close_client(member)
+        while self._clients:
+            await self._clients.popitem()[1].close()
         await self.processes.close(0.0)
         if self.network is not None:
             await self.network.close()
@@ -203,11 +201,6 @@ class EtcdProcesses:
             self._clients[member] = EtcdProbeClient(*self.client_address(member))
         return self._clients[member]
 
-    async def _close_client(self, member: int) -> None:
-        client = self._clients.pop(member, None)
-        if client is not None:
-            await client.close()
-
     async def fetch_statuses(self, members: Iterable[int]) -> dict[int, EtcdProbeStatus]:
         """Return the status of each member that responds."""
         indices = list(members)
@@ -238,15 +231,11 @@ class EtcdProcesses:
                     return leader, statuses[leader].term
             await asyncio.sleep(0.05)
         unresponsive = [member for member in members if member not in statuses]
-        lines = [self._read_last_log_line(member) for member in unresponsive or members][:1]
+        member = (unresponsive or members)[0]
+        last_line = describe_tail(self.get_log_path(member))
         raise LiveError(
-            f"etcd did not become healthy: {statuses}; last log lines of an unresponsive member: {lines}"
+            f"etcd did not become healthy: {statuses}; last log line of {self.names[member]}: {last_line}"
         )
-
-    def _read_last_log_line(self, member: int) -> str:
-        log = self.get_log_path(member)
-        lines = log.read_text(errors="replace").splitlines() if log.exists() else []
-        return f"{self.names[member]}: {lines[-1] if lines else '(nothing)'}"
 
     async def wait_for_leader(
         self, candidates: Iterable[int], deadline: float

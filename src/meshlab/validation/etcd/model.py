@@ -12,13 +12,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from meshlab.simulate.raft.timed.environment import ElectionEvent, RaftEnvironment
 from meshlab.simulate.raft_groups.etcd import EtcdGroup, build_stall_track
 from meshlab.simulate.tracks import Track
 from meshlab.validation.etcd.host_measurements import HostMeasurements
+from meshlab.validation.etcd.trials import MAX_ELECTION_TIMEOUTS, EtcdTrial
 from meshlab.validation.etcd.writers import PAUSE_S
 from meshlab.validation.experiment import Experiment
 
@@ -27,19 +27,8 @@ if TYPE_CHECKING:
 
 DEFAULT_REPLICATES = 4000
 """Enough that the simulation's sampling noise (KS 0.02) is small compared with that of the real trials."""
-MAX_ELECTION_TIMEOUTS = 15
 WARMUP_ELECTION_TIMEOUTS = 3.0
 LEADER = "m0"
-
-
-@dataclass(frozen=True)
-class SimulatedEtcdTrial:
-    """The effect of one simulated fault. The fields match :class:`~meshlab.validation.etcd.trials.EtcdTrial`."""
-
-    leader_after: float | None
-    terms: int
-    stepped_down_after: float | None
-    outages: list[float]
 
 
 class EtcdModel:
@@ -50,14 +39,14 @@ class EtcdModel:
         self.host = host
         self.names = tuple(f"m{i}" for i in range(experiment.members))
 
-    def simulate_trials(self, count: int = DEFAULT_REPLICATES) -> Iterator[SimulatedEtcdTrial]:
+    def simulate_trials(self, count: int = DEFAULT_REPLICATES) -> Iterator[EtcdTrial]:
         """Yield ``count`` independent trials."""
         import numpy as np
 
         for replicate in range(count):
             yield self._simulate_trial(np.random.default_rng([self.experiment.seed, replicate]))
 
-    def _simulate_trial(self, rng: np.random.Generator) -> SimulatedEtcdTrial:
+    def _simulate_trial(self, rng: np.random.Generator) -> EtcdTrial:
         experiment = self.experiment
         # Randomize the phase relative to ticks and quorum checks.
         fault_time = (WARMUP_ELECTION_TIMEOUTS + float(rng.random())) * experiment.election
@@ -138,7 +127,7 @@ class EtcdModel:
 
     def _observe_trial(
         self, log: list[ElectionEvent], fault_time: float, rng: np.random.Generator
-    ) -> SimulatedEtcdTrial:
+    ) -> EtcdTrial:
         """Derive from the election log what the poller and the writers would measure."""
         leader_event = next(
             (
@@ -148,22 +137,16 @@ class EtcdModel:
             ),
             None,
         )
+        # The simulated group starts in term 1.
         if leader_event is None:
-            # The simulated group starts in term 1.
             terms = max((event.term for event in log if event.time > fault_time), default=1) - 1
-            return SimulatedEtcdTrial(
-                None,
-                terms,
-                self._sample_step_down_time(log, fault_time, rng),
-                self._sample_outages(log, None, fault_time, rng),
-            )
-        terms = leader_event.term - 1
-        leader_after = leader_event.time - fault_time + self._sample_poll_delay(rng)
-        return SimulatedEtcdTrial(
-            leader_after,
-            terms,
-            self._sample_step_down_time(log, fault_time, rng),
-            self._sample_outages(log, leader_event, fault_time, rng),
+            leader_after = None
+        else:
+            terms = leader_event.term - 1
+            leader_after = leader_event.time - fault_time + self._sample_poll_delay(rng)
+        stepped_down_after = self._sample_step_down_time(log, fault_time, rng)
+        return EtcdTrial(
+            leader_after, terms, stepped_down_after, self._sample_outages(log, leader_event, fault_time, rng)
         )
 
     def _sample_poll_delay(self, rng: np.random.Generator) -> float:

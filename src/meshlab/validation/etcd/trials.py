@@ -34,15 +34,12 @@ class EtcdTrial:
         When the partitioned leader reported stepping down.
     outages
         For each surviving writer, when a put started after the fault first succeeded.
-    in_flight
-        For each surviving writer, whether a put was in flight at the fault.
     """
 
     leader_after: float | None
     terms: int
     stepped_down_after: float | None = None
     outages: list[float] = field(default_factory=list)
-    in_flight: list[bool] = field(default_factory=list)
 
 
 def check_fault_supported(experiment: Experiment) -> None:
@@ -74,13 +71,10 @@ async def _start_writers(group: EtcdProcesses, experiment: Experiment, folder: P
     targets = [group.client_address(i) for i in range(experiment.members)]
     config = writers.WritersConfig(targets, str(folder / "puts"), experiment.client_timeout)
     await group.processes.spawn("writers", writers.build_command(config), log=folder / "writers.log")
-    deadline = time.monotonic() + 30
-    while {put.writer for put in writers.read_put_log(folder / "puts") if put.succeeded} != set(
-        range(experiment.members)
-    ):
-        if time.monotonic() > deadline:
-            raise CannotValidate(f"clients cannot write to etcd: see {folder / 'writers.log'}")
-        await asyncio.sleep(0.1)
+    members = range(experiment.members)
+    successes = await writers.wait_for_successes(folder / "puts", 0, members, 0.0, time.monotonic() + 30)
+    if len(successes) < len(members):
+        raise CannotValidate(f"clients cannot write to etcd: see {folder / 'writers.log'}")
 
 
 async def _wait_until_stable(group: EtcdProcesses, experiment: Experiment) -> tuple[int, int]:
@@ -115,7 +109,7 @@ async def _run_trial(
     followers = [i for i in range(experiment.members) if i != leader]
     if experiment.fault == "kill-follower":
         return await _run_follower_trial(group, experiment, rng.choice(followers), term, folder)
-    log_offset = _get_log_offset(folder)
+    log_offset = writers.get_log_offset(folder / "puts")
     fault_time = await _inject_fault(group, experiment, leader, followers)
     deadline = fault_time + MAX_ELECTION_TIMEOUTS * experiment.election
     step_down_task = asyncio.create_task(_wait_for_step_down(group, experiment, leader, deadline))
@@ -126,18 +120,13 @@ async def _run_trial(
         term_increase = (
             await wait_for_new_term(group, election[0], term) - term if election is not None else 0
         )
-        outages, in_flight = await _measure_outages(experiment, folder, log_offset, fault_time, followers)
+        outages = await _measure_outages(experiment, folder, log_offset, fault_time, followers)
     finally:
         step_down_task.cancel()
         await _revert_fault(group, experiment, leader, rng)
     leader_after = election[2] - fault_time if election is not None else None
-    return EtcdTrial(
-        leader_after,
-        term_increase,
-        None if stepped_down_at is None else stepped_down_at - fault_time,
-        outages,
-        in_flight,
-    )
+    stepped_down_after = None if stepped_down_at is None else stepped_down_at - fault_time
+    return EtcdTrial(leader_after, term_increase, stepped_down_after, outages)
 
 
 async def wait_for_new_term(group: EtcdProcesses, leader: int, old_term: int, deadline_s: float = 5.0) -> int:
@@ -216,40 +205,24 @@ async def _wait_for_step_down(
 
 async def _measure_outages(
     experiment: Experiment, folder: Path, log_offset: int, fault_time: float, survivors: list[int]
-) -> tuple[list[float], list[bool]]:
-    """Wait for every surviving writer to recover. Return their outages, and whether each had a put in flight."""
+) -> list[float]:
+    """Wait for every surviving writer to recover, and return their outages."""
     if experiment.measure != "outage":
-        return [], []
+        return []
     max_wait_s = experiment.election * MAX_ELECTION_TIMEOUTS + 2 * experiment.client_timeout
     deadline = time.monotonic() + max_wait_s
-    outages: dict[int, float] = {}
-    in_flight: dict[int, bool] = {}
-    while time.monotonic() < deadline and len(outages) < len(survivors):
-        await asyncio.sleep(0.1)
-        outages = {}
-        in_flight = dict.fromkeys(survivors, False)
-        for put in writers.read_put_log(folder / "puts", log_offset):
-            if put.writer in survivors and put.start < fault_time < put.end:
-                in_flight[put.writer] = True
-            if put.writer in survivors and put.succeeded and put.start >= fault_time:
-                outages.setdefault(put.writer, put.end - fault_time)
-    return [outages.get(i, max_wait_s) for i in survivors], [in_flight.get(i, False) for i in survivors]
-
-
-def _get_log_offset(folder: Path) -> int:
-    """Return the size of the put log. Puts now in flight will be logged after this offset."""
-    path = folder / "puts"
-    return path.stat().st_size if path.exists() else 0
+    successes = await writers.wait_for_successes(folder / "puts", log_offset, survivors, fault_time, deadline)
+    return [successes.get(i, fault_time + max_wait_s) - fault_time for i in survivors]
 
 
 async def _run_follower_trial(
     group: EtcdProcesses, experiment: Experiment, follower: int, term: int, folder: Path
 ) -> EtcdTrial:
     """Kill and restart a follower, and record whether either event changed the term."""
-    log_offset = _get_log_offset(folder)
+    log_offset = writers.get_log_offset(folder / "puts")
     fault_time = group.signal_kill(follower)
     survivors = [i for i in range(experiment.members) if i != follower]
-    outages, in_flight = await _measure_outages(experiment, folder, log_offset, fault_time, survivors)
+    outages = await _measure_outages(experiment, folder, log_offset, fault_time, survivors)
     await asyncio.sleep(max(0.0, fault_time + 2 * experiment.election - time.monotonic()))
     statuses = await group.fetch_statuses(survivors)
     term_increase = max((s.term for s in statuses.values()), default=term) - term
@@ -260,4 +233,4 @@ async def _run_follower_trial(
         if experiment.measure == "outage"
         else group.wait_until_settled()
     )
-    return EtcdTrial(None, max(term_increase, final_term - term), None, outages, in_flight)
+    return EtcdTrial(None, max(term_increase, final_term - term), None, outages)

@@ -11,6 +11,7 @@ import asyncio
 import json
 import sys
 import time
+from collections.abc import Collection
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TextIO
@@ -55,6 +56,27 @@ def read_put_log(path: Path, offset: int = 0) -> list[PutRecord]:
         writer, start, end, succeeded = line.split()
         records.append(PutRecord(int(writer), float(start), float(end), succeeded == "1"))
     return records
+
+
+def get_log_offset(path: Path) -> int:
+    """Return the size of a log. Requests that are in flight will be logged after this offset."""
+    return path.stat().st_size if path.exists() else 0
+
+
+async def wait_for_successes(
+    path: Path, offset: int, clients: Collection[int], since: float, deadline: float
+) -> dict[int, float]:
+    """Return when each client first completed a request that it started at or after `since`.
+
+    Times are monotonic. A client that has had no success by the deadline is missing from the result.
+    """
+    first_success: dict[int, float] = {}
+    while time.monotonic() < deadline and len(first_success) < len(clients):
+        await asyncio.sleep(0.1)
+        for request in read_put_log(path, offset):
+            if request.writer in clients and request.succeeded and request.start >= since:
+                first_success.setdefault(request.writer, request.end)
+    return first_success
 
 
 def build_command(config: WritersConfig) -> list[str]:

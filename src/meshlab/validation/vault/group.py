@@ -1,7 +1,5 @@
 """Run a real OpenBao or Vault cluster with Raft storage on loopback addresses, for validation experiments."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re
@@ -9,19 +7,20 @@ import secrets
 import signal
 import time
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+import aiohttp
 
 from meshlab.base.errors import LiveError
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.processes import binaries
+from meshlab.emulate.processes.log_file import describe_tail
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.validation.etcd.group import NETWORK_PREFIX, allocate_address_block
 from meshlab.validation.experiment import Experiment
-
-if TYPE_CHECKING:
-    import aiohttp
 
 API_PORT = 8200
 CLUSTER_PORT = 8201
@@ -140,7 +139,7 @@ class VaultProcesses:
         address, token = self._transit_server
         argv = [str(self.program), "server", "-dev", "-dev-no-store-token", f"-dev-listen-address={address}"]
         environment = {"HOME": str(self.folder), "VAULT_DEV_ROOT_TOKEN_ID": token}
-        await self.processes.spawn("keeper", argv, env=environment, log=self.folder / "keeper.log")
+        await self.processes.spawn("transit", argv, env=environment, log=self.folder / "transit.log")
 
         async def try_mount() -> bool:
             url = f"http://{address}/v1/sys/mounts/transit"
@@ -180,8 +179,6 @@ class VaultProcesses:
     async def _request(
         self, method: str, url: str, token: str, body: Any, timeout_s: float
     ) -> tuple[int, Any]:
-        import aiohttp
-
         if self._session is None:
             self._session = aiohttp.ClientSession(
                 trust_env=False, connector=aiohttp.TCPConnector(force_close=True, limit=0)
@@ -192,8 +189,9 @@ class VaultProcesses:
             async with self._session.request(
                 method, url, json=body, headers=headers, timeout=timeout
             ) as reply:
-                text = await reply.text()
-                return reply.status, _parse_json_or_none(text)
+                with suppress(ValueError):
+                    return reply.status, await reply.json(content_type=None)
+                return reply.status, None
         except aiohttp.ClientError, OSError, TimeoutError:
             return 0, None
 
@@ -216,7 +214,9 @@ class VaultProcesses:
             if active_member is not None:
                 return active_member
             await asyncio.sleep(0.2)
-        raise LiveError(f"Vault was not healthy within {deadline_s:g} s; {self._read_last_log_line(0)}")
+        raise LiveError(
+            f"Vault was not healthy within {deadline_s:g} s; {self.names[0]}: {describe_tail(self.get_log_path(0))}"
+        )
 
     async def wait_for_active(self, candidates: Iterable[int], deadline: float) -> tuple[int, float] | None:
         """Poll until a server reports being active. Return (index, time), or None on timeout."""
@@ -293,21 +293,6 @@ class VaultProcesses:
             if await condition():
                 return
             await asyncio.sleep(0.1)
-        raise LiveError(f"{failure_message} within {deadline_s:g} s; {self._read_last_log_line(0)}")
-
-    def _read_last_log_line(self, member: int) -> str:
-        lines = (
-            self.get_log_path(member).read_text(errors="replace").splitlines()
-            if self.get_log_path(member).exists()
-            else []
+        raise LiveError(
+            f"{failure_message} within {deadline_s:g} s; {self.names[0]}: {describe_tail(self.get_log_path(0))}"
         )
-        return f"{self.names[member]}: {lines[-1] if lines else '(nothing)'}"
-
-
-def _parse_json_or_none(text: str) -> Any:
-    import json
-
-    try:
-        return json.loads(text)
-    except ValueError:
-        return None

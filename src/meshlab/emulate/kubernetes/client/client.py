@@ -266,13 +266,10 @@ class KubeClient:
         name: str,
         body: Any,
         subresource: str = "",
-        *,
-        kind: str = STRATEGIC_MERGE_PATCH,
-        timeout_s: float | None = None,
     ) -> Object:
-        """Patch an object. ``kind`` is the content type of the patch."""
+        """Apply a strategic merge patch to an object."""
         path = build_resource_path(resource, namespace, name, subresource)
-        return await self.request("PATCH", path, body=body, content_type=kind, timeout_s=timeout_s)
+        return await self.request("PATCH", path, body=body, content_type=STRATEGIC_MERGE_PATCH)
 
     async def delete(
         self, resource: ApiResource, namespace: str, name: str, options: Object | None = None

@@ -54,7 +54,6 @@ class NodeFacts:
     )
     allocatable: dict[str, str] = field(default_factory=dict)
     provider_id: str = ""
-    pod_cidr: str = ""
     boot_id: str = ""
     kubelet_version: str = "v1.36.3"
     os_image: str = "Talos (v1.13.0)"
@@ -179,8 +178,6 @@ class Kubelet:
         spec: Object = {}
         if facts.provider_id:
             spec["providerID"] = facts.provider_id
-        if facts.pod_cidr:
-            spec |= {"podCIDR": facts.pod_cidr, "podCIDRs": [facts.pod_cidr]}
         if facts.taints:
             spec["taints"] = [
                 {**dict(zip(("key", "value"), taint.split("=", 1), strict=False)), "effect": effect}

@@ -4,24 +4,19 @@ import hashlib
 
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.status import Object
-from meshlab.emulate.pods.pods import PodState
+from meshlab.emulate.pods.pods import ContainerState, PodState
 
 
-def _build_condition(pod: Object, condition_type: str, is_true: bool, reason: str, message: str) -> Object:
-    value = "True" if is_true else "False"
-    old_condition = meta.find_condition(pod, condition_type)
-    changed = old_condition is None or old_condition["status"] != value
-    condition: Object = {
-        "type": condition_type,
-        "status": value,
-        "lastProbeTime": None,
-        "lastTransitionTime": meta.now()
-        if changed or old_condition is None
-        else old_condition.get("lastTransitionTime"),
-    }
+def _build_condition(
+    pod: Object, condition_type: str, is_true: bool, reason: str = "", message: str = ""
+) -> Object:
+    condition: Object = {"type": condition_type, "status": str(is_true)}
+    old = meta.find_condition(pod, condition_type) or {}
+    since = old.get("lastTransitionTime") if old.get("status") == condition["status"] else None
+    condition["lastTransitionTime"] = since or meta.now()
     if not is_true and reason:
         condition |= {"reason": reason, "message": message}
-    return {k: v for k, v in condition.items() if v is not None}
+    return condition
 
 
 def _parse_waiting_reason(message: str) -> str:
@@ -29,59 +24,41 @@ def _parse_waiting_reason(message: str) -> str:
     return prefix if prefix.isidentifier() else "ContainerCreating"
 
 
-def _build_container_statuses(
-    pod: Object, state: PodState | None, waiting_message: str, prior_restarts: int
-) -> list[Object]:
-    statuses = []
-    for container in pod["spec"]["containers"]:
-        container_state = state.containers.get(container["name"]) if state is not None else None
-        restarts = (container_state.restarts if container_state is not None else 0) + prior_restarts
-        digest = hashlib.sha256(
-            f"{pod['metadata']['uid']}/{container['name']}/{restarts}".encode()
-        ).hexdigest()
-        running = (
-            state is not None
-            and container_state is not None
-            and container_state.running
-            and state.started_at is not None
-        )
-        entry: Object = {
-            "name": container["name"],
-            "image": container["image"],
-            "imageID": "",
-            "ready": bool(container_state is not None and container_state.ready),
-            "restartCount": restarts,
-            "started": bool(container_state is not None and container_state.started),
-        }
-        if running and state is not None and state.started_at is not None:
-            entry["state"] = {"running": {"startedAt": meta.format_timestamp(state.started_at)}}
-            entry["containerID"] = f"containerd://{digest}"
-            entry["imageID"] = (
-                f"{container['image']}@sha256:{hashlib.sha256(container['image'].encode()).hexdigest()}"
-            )
-        elif state is not None and state.phase in ("Succeeded", "Failed"):
-            succeeded = state.phase == "Succeeded"
-            entry["state"] = {
-                "terminated": {
-                    "exitCode": 0 if succeeded else 1,
-                    "reason": "Completed" if succeeded else "Error",
-                }
-            }
-        else:
-            message = waiting_message
-            if not message and state is not None:
-                message = container_state.message if container_state is not None else state.message
-            reason: Object = {"reason": _parse_waiting_reason(message)}
-            if message:
-                reason["message"] = message
-            entry["state"] = {"waiting": reason}
-        if container_state is not None and (code := container_state.previous_exit_code) is not None:
-            code = code if code >= 0 else 128 - code  # A negative code is a signal number.
-            entry["lastState"] = {
-                "terminated": {"exitCode": code, "reason": "Error" if code else "Completed"}
-            }
-        statuses.append(entry)
-    return statuses
+def _build_container_status(
+    pod: Object, container: Object, state: PodState | None, waiting_message: str, prior_restarts: int
+) -> Object:
+    name, image = container["name"], container["image"]
+    not_created = ContainerState(False, False, False, 0, state.message if state else "")
+    current = state.containers.get(name, not_created) if state else not_created
+    restarts = current.restarts + prior_restarts
+    entry: Object = {
+        "name": name,
+        "image": image,
+        "imageID": "",
+        "ready": current.ready,
+        "restartCount": restarts,
+        "started": current.started,
+    }
+    if current.running and state is not None and state.started_at is not None:
+        digest = hashlib.sha256(f"{pod['metadata']['uid']}/{name}/{restarts}".encode()).hexdigest()
+        entry["state"] = {"running": {"startedAt": meta.format_timestamp(state.started_at)}}
+        entry["containerID"] = f"containerd://{digest}"
+        entry["imageID"] = f"{image}@sha256:{hashlib.sha256(image.encode()).hexdigest()}"
+    elif state is not None and state.phase in ("Succeeded", "Failed"):
+        entry["state"] = _build_terminated_state(0 if state.phase == "Succeeded" else 1)
+    else:
+        message = waiting_message or current.message
+        entry["state"] = {"waiting": {"reason": _parse_waiting_reason(message)}}
+        if message:
+            entry["state"]["waiting"]["message"] = message
+    if (code := current.previous_exit_code) is not None:
+        # A negative code is a signal number.
+        entry["lastState"] = _build_terminated_state(code if code >= 0 else 128 - code)
+    return entry
+
+
+def _build_terminated_state(exit_code: int) -> Object:
+    return {"terminated": {"exitCode": exit_code, "reason": "Error" if exit_code else "Completed"}}
 
 
 def _build_completed_status(container: Object) -> Object:
@@ -92,7 +69,7 @@ def _build_completed_status(container: Object) -> Object:
         "ready": True,
         "restartCount": 0,
         "started": False,
-        "state": {"terminated": {"exitCode": 0, "reason": "Completed"}},
+        "state": _build_terminated_state(0),
     }
 
 
@@ -128,13 +105,13 @@ def build_pod_status(
     closed_gates = [gate for gate in gates if (meta.find_condition(pod, gate) or {}).get("status") != "True"]
     gate_message = f"readiness gates that are not True: {', '.join(closed_gates)}"
     conditions = [
-        _build_condition(pod, "PodReadyToStartContainers", state is not None, "", ""),
-        _build_condition(pod, "Initialized", True, "", ""),
+        _build_condition(pod, "PodReadyToStartContainers", state is not None),
+        _build_condition(pod, "Initialized", True),
         _build_condition(pod, "Ready", False, "ReadinessGatesNotReady", gate_message)
         if ready and closed_gates
         else _build_condition(pod, "Ready", ready, reason, unready_message),
         _build_condition(pod, "ContainersReady", ready, reason, unready_message),
-        _build_condition(pod, "PodScheduled", True, "", ""),
+        _build_condition(pod, "PodScheduled", True),
     ]
     managed_types = {c["type"] for c in conditions}
     conditions += [c for c in pod.get("status", {}).get("conditions") or () if c["type"] not in managed_types]
@@ -145,7 +122,10 @@ def build_pod_status(
         "hostIPs": [{"ip": host}],
         "startTime": start_time,
         "qosClass": pod.get("status", {}).get("qosClass", "BestEffort"),
-        "containerStatuses": _build_container_statuses(pod, state, waiting_message, prior_restarts),
+        "containerStatuses": [
+            _build_container_status(pod, container, state, waiting_message, prior_restarts)
+            for container in pod["spec"]["containers"]
+        ],
     }
     # The runtime creates the containers only after the init containers have succeeded.
     if state is not None and state.containers and (init_containers := pod["spec"].get("initContainers")):

@@ -177,17 +177,9 @@ class ApiServer:
                 return
             await asyncio.sleep(_RETRY_S)
 
-    async def wait_ready(self, deadline_s: float = 30.0) -> None:
-        """Wait until the bootstrap objects exist.
-
-        Raises
-        ------
-        TimeoutError
-            They were not created within ``deadline_s`` seconds.
-        """
-        assert self._bootstrap_task is not None, "start() first"
-        async with asyncio.timeout(deadline_s):
-            await asyncio.shield(self._bootstrap_task)
+    async def is_ready(self) -> bool:
+        """Return whether the bootstrap objects exist."""
+        return self._rest.ready
 
     async def stop(self) -> None:
         """Stop listening, and close all client and storage connections."""

@@ -35,8 +35,6 @@ _STRIPPED_HEADERS = {
 }
 CONNECT_TIMEOUT_S = 30.0
 """kube-apiserver's dial timeout for kubelets, pods and services."""
-_EXEC_QUERY = (("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty", "tty"))
-"""The names of the exec options, as (API parameter, kubelet parameter)."""
 _LOG_QUERY = ("follow", "previous", "sinceSeconds", "sinceTime", "timestamps", "tailLines", "limitBytes")
 
 
@@ -136,15 +134,9 @@ class BackendProxy:
         if not node_name:
             raise status.bad_request(f"pod {info.name} does not have a host assigned")
         path = f"/{info.namespace}/{info.name}"
-        query = list[tuple[str, str]]()
         if info.subresource == "exec":
             path = f"/exec{path}/{_select_container(pod, request.query.get('container', ''))}"
-            query += [("command", argument) for argument in request.query.getall("command", [])]
-            query += [
-                (kubelet_name, "1")
-                for api_name, kubelet_name in _EXEC_QUERY
-                if request.query.get(api_name) in ("true", "1")
-            ]
+            query = [("command", argument) for argument in request.query.getall("command", [])]
         else:
             path = f"/portForward{path}"
             query = [("port", ",".join(request.query.getall("ports", [])))]

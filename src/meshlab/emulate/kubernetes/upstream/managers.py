@@ -9,7 +9,7 @@ import json
 from collections.abc import Callable
 from pathlib import Path
 
-from meshlab.emulate.kubernetes.server.credentials import ClientKeyPair, ControlPlaneTls
+from meshlab.emulate.kubernetes.server.credentials import ClientKeyPair, ControlPlaneTls, build_kubeconfig
 from meshlab.emulate.kubernetes.upstream.server import ApiServerProcess
 from meshlab.emulate.kubernetes.upstream.static_pod import StaticPod
 from meshlab.emulate.network.ports import free_port
@@ -136,14 +136,7 @@ class ManagerProcesses:
             "client-certificate": pod.write_file("client.crt", pair.certificate),
             "client-key": pod.write_file("client.key", pair.key),
         }
-        document = {
-            "apiVersion": "v1",
-            "kind": "Config",
-            "clusters": [{"name": "local", "cluster": cluster}],
-            "users": [{"name": "own", "user": user}],
-            "contexts": [{"name": "default", "context": {"cluster": "local", "user": "own"}}],
-            "current-context": "default",
-        }
+        document = build_kubeconfig("local", cluster, "own", user)
         return pod.write_file("kubeconfig", json.dumps(document).encode())
 
     async def stop(self) -> None:

@@ -1,6 +1,5 @@
 """Run a real ``kube-apiserver``, found on PATH or in ``KUBEBUILDER_ASSETS``, instead of the emulator."""
 
-import asyncio
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -143,7 +142,7 @@ class ApiServerProcess:
         return _EGRESS_CONFIG_TEMPLATE.format(port=self._egress.port, folder=self._pod.folder).encode()
 
     async def start(self) -> None:
-        """Start the process. Call :meth:`wait_ready` to wait until it serves requests.
+        """Start the process. It serves requests once :meth:`is_ready` is true.
 
         Raises
         ------
@@ -170,22 +169,6 @@ class ApiServerProcess:
                 return response.status == 200
         except aiohttp.ClientError, TimeoutError:
             return False
-
-    async def wait_ready(self, deadline_s: float = 60.0) -> None:
-        """Wait until the server is ready.
-
-        Raises
-        ------
-        TimeoutError
-            It was not ready within ``deadline_s`` seconds.
-        RuntimeError
-            The process exited.
-        """
-        async with asyncio.timeout(deadline_s):
-            while not await self.is_ready():
-                if not self._pod.running:
-                    raise RuntimeError(f"{self._pod.name} exited; see {self._pod.log}")
-                await asyncio.sleep(0.2)
 
     async def stop(self) -> None:
         """Stop the process gracefully and remove its keys."""

@@ -44,12 +44,6 @@ class StaticPod:
         self._hostname = hostname
         self._restart_task: asyncio.Task[None] | None = None
 
-    @property
-    def running(self) -> bool:
-        """Whether the process is currently running."""
-        child = self._processes.get(self.name)
-        return child is not None and child.running
-
     def write_file(self, name: str, content: bytes) -> str:
         """Write a private file to the pod's directory and return its path."""
         self.folder.mkdir(parents=True, exist_ok=True, mode=0o700)

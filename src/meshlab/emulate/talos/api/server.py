@@ -13,10 +13,12 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.network.addresses import loopback
+from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.emulate.talos import pki as machine_pki
 from meshlab.emulate.talos.api import maintenance
 from meshlab.emulate.talos.api import roles as talos_roles
 from meshlab.emulate.talos.api.errors import TalosRpcError, call_with_fault, from_exception
+from meshlab.emulate.talos.api.services import SERVICE_HANDLERS
 from meshlab.emulate.talos.api.tls import TalosCaller, TlsTerminator
 from meshlab.live import rpc
 from meshlab.live.talos.channel import TALOS_PORT
@@ -126,10 +128,9 @@ class TalosApi:
     # --- handlers
 
     def _build_handlers(self) -> tuple[Any, ...]:
-        from meshlab.emulate.talos.api.services import create_handlers
-
         handlers = []
-        for service, implementation in create_handlers(self._machine):
+        for service, handler_class in SERVICE_HANDLERS:
+            implementation = handler_class(self._machine)
             self._implementations[service.full_name] = implementation
             wrapped = _WrappedService()
             for method, _, _, reply in rpc.iter_methods(service):
@@ -335,9 +336,7 @@ class TalosApi:
                 else:
                     yield item
         finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_and_wait(*tasks)
 
 
 class _WrappedService:

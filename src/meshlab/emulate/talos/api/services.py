@@ -1,8 +1,6 @@
 """Registry of the Talos API services that the emulator implements."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.emulate.talos.api.calls import MachineCalls, StorageCalls, TimeCalls
 from meshlab.emulate.talos.api.health import ClusterCalls
@@ -16,9 +14,6 @@ from meshlab.live._generated import (
     storage_pb2,
     time_pb2,
 )
-
-if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import MachineProtocol
 
 
 def _get_descriptor(module: Any, name: str) -> Any:
@@ -35,8 +30,3 @@ SERVICE_HANDLERS: tuple[tuple[Any, Any], ...] = (
     (_get_descriptor(cosi_resource_pb2, "State"), StateCalls),
 )
 """Pairs of service descriptor and handler class."""
-
-
-def create_handlers(machine: MachineProtocol) -> list[tuple[Any, Any]]:
-    """Return each service's descriptor with a handler instance for this machine."""
-    return [(service, handler_class(machine)) for service, handler_class in SERVICE_HANDLERS]
