@@ -79,9 +79,9 @@ def list_callers(topology: Topology) -> list[Callers]:
                 service.name,
                 service.role,
                 service.machines,
-                settings.timeout_s,
-                settings.retries,
-                settings.proxy.check_interval_s if settings.proxy else None,
+                timeout_s=settings.timeout_s,
+                retries=settings.retries,
+                check_interval_s=settings.proxy.check_interval_s if settings.proxy else None,
             )
         )
     return all_callers

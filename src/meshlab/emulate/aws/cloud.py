@@ -110,10 +110,10 @@ class AwsCloud:
             self.backend,
             self.settings.timings,
             self.hooks,
-            clock,
-            sleep,
-            self._stale_reads.mark_stale,
-            self._find_launch_error,
+            clock=clock,
+            sleep=sleep,
+            on_change=self._stale_reads.mark_stale,
+            find_launch_error=self._find_launch_error,
         )
         self.caller = IamUser()
         self.roles = InstanceRoles(self.backend, clock)

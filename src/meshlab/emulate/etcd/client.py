@@ -31,7 +31,7 @@ from meshlab.emulate.etcd.wire import (
     parse_revision,
     prefix_end,
 )
-from meshlab.emulate.network.sockets import create_client_session
+from meshlab.emulate.network.https import create_client_session
 
 REQUIRE_LEADER_HEADERS = {"Grpc-Metadata-hasleader": "true"}
 """Headers that make a member without a leader fail immediately instead of waiting."""

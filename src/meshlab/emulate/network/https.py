@@ -1,4 +1,4 @@
-"""An HTTPS server that leaves no connection open when it stops.
+"""HTTP client sessions, and an HTTPS server that leaves no connection open when it stops.
 
 aiohttp's sites leave two kinds open: a connection that is still in its TLS handshake, and one whose client does
 not answer the TLS shutdown. This server therefore ends its connections at the TCP level.
@@ -9,9 +9,12 @@ import contextlib
 import socket
 import ssl
 import weakref
+from typing import Any
 
+import aiohttp
 from aiohttp import web
 
+from meshlab.emulate.network.sockets import create_client_socket
 from meshlab.live.key_pair import load_key_pair
 from meshlab.live.listener import SocketListener, attach_protocol
 
@@ -29,6 +32,17 @@ def create_server_context(certificate: bytes, key: bytes, client_ca: bytes = b""
         context.load_verify_locations(cadata=client_ca.decode())
         context.verify_mode = ssl.CERT_REQUIRED
     return context
+
+
+def create_client_session(source_address: str | None, **options: Any) -> aiohttp.ClientSession:
+    """Create an HTTP session that connects from a machine's loopback address, and ignores proxy settings."""
+
+    connector = aiohttp.TCPConnector(
+        local_addr=None if source_address is None else (source_address, 0),
+        socket_factory=create_client_socket,
+        limit=0,
+    )
+    return aiohttp.ClientSession(connector=connector, trust_env=False, **options)
 
 
 class HttpsServer:

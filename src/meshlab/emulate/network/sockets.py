@@ -16,8 +16,6 @@ import struct
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-import aiohttp
-
 from meshlab.emulate.network.sources import opened_by_this_user
 from meshlab.live.listener import SocketListener
 
@@ -104,17 +102,6 @@ def create_client_socket(info: tuple[Any, ...]) -> socket.socket:
     sock.setblocking(False)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     return sock
-
-
-def create_client_session(source_address: str | None, **options: Any) -> aiohttp.ClientSession:
-    """Create an HTTP session that connects from a machine's loopback address, and ignores proxy settings."""
-
-    connector = aiohttp.TCPConnector(
-        local_addr=None if source_address is None else (source_address, 0),
-        socket_factory=create_client_socket,
-        limit=0,
-    )
-    return aiohttp.ClientSession(connector=connector, trust_env=False, **options)
 
 
 async def connect_from(host: str, port: int, source_address: str | None) -> socket.socket:

@@ -22,12 +22,12 @@ Admit = Callable[[asyncio.StreamReader, asyncio.StreamWriter, str], Awaitable[ob
 """A callback that takes a connection's streams and address, and returns the caller's identity or None to reject it."""
 
 
-def _create_directory(parent: Path | None) -> str:
+def create_socket_directory(parent: Path | None) -> Path:
     """Create a private directory in `parent`, so that it is removed with it, unless that path is too long."""
     if parent is not None and len(str(parent.absolute())) < _MAX_DIRECTORY_LENGTH - len("/s12345678"):
         parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        return tempfile.mkdtemp(prefix="s", dir=parent.absolute())
-    return tempfile.mkdtemp(prefix="meshlab-")
+        return Path(tempfile.mkdtemp(prefix="s", dir=parent.absolute()))
+    return Path(tempfile.mkdtemp(prefix="meshlab-"))
 
 
 class UnixSocketProxy:
@@ -48,7 +48,7 @@ class UnixSocketProxy:
     """
 
     def __init__(self, parent: Path | None = None, *, admit: Admit | None = None) -> None:
-        self._folder = Path(_create_directory(parent))
+        self._folder = create_socket_directory(parent)
         self._counter = itertools.count()
         self.server = self._folder / "server"
         self._admit = admit

@@ -19,11 +19,8 @@ from meshlab.emulate.kubernetes.control_plane import API_PORT
 from meshlab.emulate.kubernetes.server.credentials import ClientKeyPair, create_client_context
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.http_proxy import is_websocket_request, proxy_websocket, relay_response
-from meshlab.emulate.network.https import HttpsServer, create_server_context
-from meshlab.emulate.network.sockets import (
-    create_client_session,
-    create_listening_socket,
-)
+from meshlab.emulate.network.https import HttpsServer, create_client_session, create_server_context
+from meshlab.emulate.network.sockets import create_listening_socket
 from meshlab.live.talos import pki
 
 if TYPE_CHECKING:

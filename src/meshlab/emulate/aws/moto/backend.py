@@ -18,7 +18,7 @@ import aiohttp
 
 from meshlab.emulate.aws import paging, wire
 from meshlab.emulate.aws.images import build_catalog_json
-from meshlab.emulate.network.unix_proxy import SocketFolder
+from meshlab.emulate.network.unix_proxy import create_socket_directory
 
 if TYPE_CHECKING:
     from meshlab.emulate.processes.processes import ProcessTable
@@ -67,7 +67,7 @@ class MotoBackend:
         self._dir: Path | None = None
         self._http: aiohttp.ClientSession | None = None
         self._name = "aws-moto"
-        self._folder: SocketFolder | None = None
+        self._folder: Path | None = None
         self._reply_cache: dict[tuple[str, str], wire.AwsResponse] = {}
         self.socket = Path()
 
@@ -87,8 +87,8 @@ class MotoBackend:
         catalog_file = self._dir / "images.json"
         log = self._dir / "moto.log"
         catalog_file.write_text(build_catalog_json(self.region, self._talos_versions))
-        self._folder = SocketFolder(self._dir)
-        self.socket, ready_file = self._folder.path("moto"), self._folder.path("ready")
+        self._folder = create_socket_directory(self._dir)
+        self.socket, ready_file = self._folder / "moto", self._folder / "ready"
         environment = {k: v for k, v in os.environ.items() if not k.startswith(("AWS_", "MOTO_"))}
         environment["MOTO_AMIS_PATH"] = str(catalog_file)
         environment["MOTO_IAM_LOAD_MANAGED_POLICIES"] = "false"
@@ -131,7 +131,7 @@ class MotoBackend:
                 await self._processes.close()
             self._processes = None
         if self._folder is not None:
-            self._folder.remove()
+            shutil.rmtree(self._folder, ignore_errors=True)
             self._folder = None
         if self._dir is not None:
             if self._external_dir is None:

@@ -17,7 +17,7 @@ import aiohttp
 
 from meshlab.emulate.kubernetes.objects.resources import ApiResource
 from meshlab.emulate.kubernetes.objects.status import Object
-from meshlab.emulate.network.sockets import create_client_session
+from meshlab.emulate.network.https import create_client_session
 from meshlab.emulate.processes.tasks import cancel_and_wait
 
 MERGE_PATCH = "application/merge-patch+json"

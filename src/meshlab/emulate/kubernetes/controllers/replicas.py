@@ -186,28 +186,18 @@ class DeploymentController(WorkloadController):
         )
         is_available = available_replicas >= min_available
         is_rolled_out = sum_status_field("replicas", [new_set]) == desired_replicas
-        meta.set_condition(
-            conditions,
-            {
-                "type": "Available",
-                "status": "True" if is_available else "False",
-                "reason": "MinimumReplicasAvailable" if is_available else "MinimumReplicasUnavailable",
-                "message": f"Deployment {'has' if is_available else 'does not have'} minimum availability.",
-                "lastUpdateTime": meta.now(),
-            },
-        )
-        meta.set_condition(
-            conditions,
-            {
-                "type": "Progressing",
-                "status": "True",
-                "reason": "NewReplicaSetAvailable"
-                if is_rolled_out and available_replicas >= desired_replicas
-                else "ReplicaSetUpdated",
-                "message": f'ReplicaSet "{meta.get_name(new_set)}" is progressing.',
-                "lastUpdateTime": meta.now(),
-            },
-        )
+        if is_available:
+            availability = "MinimumReplicasAvailable", "Deployment has minimum availability."
+        else:
+            availability = "MinimumReplicasUnavailable", "Deployment does not have minimum availability."
+        is_complete = is_rolled_out and available_replicas >= desired_replicas
+        progress = "NewReplicaSetAvailable" if is_complete else "ReplicaSetUpdated"
+        for condition_type, is_true, reason, message in (
+            ("Available", is_available, *availability),
+            ("Progressing", True, progress, f'ReplicaSet "{meta.get_name(new_set)}" is progressing.'),
+        ):
+            condition = {"type": condition_type, "status": str(is_true), "reason": reason, "message": message}
+            meta.set_condition(conditions, condition | {"lastUpdateTime": meta.now()})
         status = {
             "observedGeneration": deployment["metadata"].get("generation", 1),
             "replicas": sum_status_field("replicas", all_sets),

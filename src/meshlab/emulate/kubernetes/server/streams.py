@@ -14,7 +14,7 @@ from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo
 from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry
 from meshlab.emulate.network.http_proxy import is_websocket_request, proxy_websocket, relay_response
-from meshlab.emulate.network.sockets import create_client_session
+from meshlab.emulate.network.https import create_client_session
 
 Dial = Callable[[str, int], tuple[str, int]]
 """A function that maps a cluster address and port to the local host and port that serve it."""
