@@ -170,7 +170,6 @@ class SavedCluster:
         return response
 
     async def _serve_log(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
-
         log_source = self._log_sources.get((info.namespace, info.name))
         if log_source is None:
             raise status.not_found("pods", "", info.name)

@@ -102,7 +102,6 @@ class Supervisor:
             print(text, file=file)
 
     async def _serve(self) -> web.AppRunner:
-
         application = web.Application(middlewares=[self._create_auth_middleware()])
         application.router.add_get("/status", self._handle_status)
         application.router.add_get("/fault", self._list_faults)
@@ -133,7 +132,6 @@ class Supervisor:
         return require_token
 
     async def _handle_status(self, request: web.Request) -> web.StreamResponse:
-
         programs = await asyncio.to_thread(binaries.list_available)
         documents = [program.as_document() for program in programs]
         program_status = {
@@ -143,11 +141,9 @@ class Supervisor:
         return web.json_response({**self.cluster.status(), "faults": self.faults.status(), **program_status})
 
     async def _list_faults(self, request: web.Request) -> web.StreamResponse:
-
         return web.json_response({"faults": self.faults.status(), "replaced": self.faults.replaced_machines})
 
     async def _handle_fault(self, request: web.Request) -> web.StreamResponse:
-
         try:
             payload = await request.json()
         except ValueError:
@@ -166,7 +162,6 @@ class Supervisor:
         return web.json_response(counters)
 
     async def _handle_down(self, request: web.Request) -> web.StreamResponse:
-
         self._stop_requested.set()
         return web.json_response({"text": "going down"})
 

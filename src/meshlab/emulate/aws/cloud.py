@@ -174,7 +174,6 @@ class AwsCloud:
             await self.backend.stop()
 
     async def _serve(self, request: web.Request) -> web.StreamResponse:
-
         rejection = self._find_rejection_reason(request)
         if rejection:
             return web.Response(status=403, text=rejection)

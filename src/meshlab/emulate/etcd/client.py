@@ -67,7 +67,6 @@ class EtcdClient:
         self._session: aiohttp.ClientSession | None = None
 
     def _get_session(self) -> aiohttp.ClientSession:
-
         if self._session is None:
             self._session = create_client_session(self._local_addr)
         return self._session
@@ -92,7 +91,6 @@ class EtcdClient:
         timeout_s: float | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> dict[str, Any]:
-
         timeout = aiohttp.ClientTimeout(total=timeout_s or self._timeout_s)
         try:
             async with self._get_session().post(

@@ -112,7 +112,6 @@ class KubernetesProxy:
             self._session = None
 
     async def _handle(self, request: web.Request) -> web.StreamResponse:
-
         scheme, _, token = request.headers.get("Authorization", "").partition(" ")
         claims = self._get_signer().verify(token) if scheme == "Bearer" else {}
         if not claims or claims["exp"] < time.time():
@@ -203,7 +202,6 @@ class KubernetesProxy:
         return web.Response(status=502, text="proxy error")
 
     def _get_session(self) -> aiohttp.ClientSession:
-
         if self._session is None:
             self._session = create_client_session(
                 None,

@@ -39,7 +39,6 @@ def build_command(config: ApiClientsConfig) -> list[str]:
 
 
 def _create_session(config: ApiClientsConfig) -> aiohttp.ClientSession:
-
     folder = Path(config.folder)
     context = ssl.create_default_context(cafile=str(folder / "clients.crt"))
     context.load_cert_chain(folder / "admin.pem")
@@ -64,7 +63,6 @@ async def _read(session: aiohttp.ClientSession, base_url: str) -> bool:
 
 
 async def _run_client(client_index: int, config: ApiClientsConfig, request_log: TextIO) -> None:
-
     base_url = f"https://127.0.0.1:{config.ports[client_index // 2]}"
     count = 0
     async with _create_session(config) as session:
@@ -83,7 +81,6 @@ async def _run_client(client_index: int, config: ApiClientsConfig, request_log: 
 
 
 async def _create_probe_configmap(config: ApiClientsConfig) -> None:
-
     base_url = f"https://127.0.0.1:{config.ports[0]}"
     async with _create_session(config) as session:
         while True:

@@ -138,7 +138,6 @@ class KubeClient:
         self._healthy[server] = await self._is_reachable(server)
 
     async def _is_reachable(self, server: str) -> bool:
-
         client_timeout = aiohttp.ClientTimeout(total=self._times.check_timeout_s)
         try:
             async with self._get_session().get(

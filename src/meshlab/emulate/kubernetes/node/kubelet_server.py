@@ -64,11 +64,9 @@ class KubeletServer:
             await server.stop()
 
     async def _handle_healthz(self, request: web.Request) -> web.StreamResponse:
-
         return web.Response(text="ok")
 
     async def _handle_logs(self, request: web.Request) -> web.StreamResponse:
-
         key = f"{request.match_info['namespace']}/{request.match_info['pod']}"
         container = request.match_info["container"]
         if not self._has_pod(key):
@@ -99,7 +97,6 @@ class KubeletServer:
         return response
 
     async def _handle_exec(self, request: web.Request) -> web.StreamResponse:
-
         key = f"{request.match_info['namespace']}/{request.match_info['pod']}"
         if not self._has_pod(key):
             return web.Response(status=404, text="pod does not exist")
@@ -111,7 +108,6 @@ class KubeletServer:
         return await stream_exec_result(request, result)
 
     async def _handle_port_forward(self, request: web.Request) -> web.StreamResponse:
-
         key = f"{request.match_info['namespace']}/{request.match_info['pod']}"
         if not self._has_pod(key):
             return web.Response(status=404, text="pod does not exist")

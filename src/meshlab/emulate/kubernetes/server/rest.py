@@ -125,7 +125,6 @@ class RestHandler:
         return serve_discovery(path.rstrip("/"), self._address)
 
     async def _serve_health(self, request: web.Request, name: str) -> web.Response:
-
         etcd_healthy = await self._registry.storage.healthy()
         checks = {"ping": True, "log": True, "etcd": etcd_healthy}
         if name == "readyz":
@@ -256,7 +255,6 @@ class RestHandler:
         return build_response(listing)
 
     async def _watch(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
-
         version = request.query.get("resourceVersion", "")
         if version and not version.isdigit():
             cause = invalid_error("resourceVersion", version, "strconv.ParseUint: invalid syntax")

@@ -75,7 +75,6 @@ class BackendProxy:
         self._session: aiohttp.ClientSession | None = None
 
     def _get_session(self) -> aiohttp.ClientSession:
-
         if self._session is None:
             timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S)
             self._session = create_client_session(self._local_addr, timeout=timeout, auto_decompress=False)
