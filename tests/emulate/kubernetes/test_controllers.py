@@ -147,7 +147,7 @@ def test_meshlab_unblocks_rollout_of_unready_chain_node(lab: KubeLab, tmp_path: 
         update_image.perform(context)
         wait_until_serving.perform(context)
         assert get_pod()["spec"]["containers"][0]["image"] == "java-tron:2"
-        assert update_image.probe(context) == Found({"name": "tron"})
+        assert update_image.probe(context) == Found.with_details(name="tron")
 
         running_uid = get_pod()["metadata"]["uid"]
         lab.runtime.states["chains/tron-0"].ready = False

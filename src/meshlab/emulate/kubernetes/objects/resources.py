@@ -239,7 +239,7 @@ def list_stored_resources() -> list[ApiResource]:
 
 def list_api_groups() -> list[str]:
     """Return the named API groups in the order kubectl lists them."""
-    return sorted({resource.group for resource in RESOURCES if resource.group} | {"autoscaling"})
+    return sorted({resource.group for resource in RESOURCES if resource.group})
 
 
 def get_resource_by_kind(api_version: str, kind: str) -> ApiResource:

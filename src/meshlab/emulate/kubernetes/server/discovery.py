@@ -42,9 +42,6 @@ def build_version_info() -> Object:
 
 
 def _list_versions(group: str) -> list[str]:
-    # This group has no resources of its own here, only the Scale subresource of workloads.
-    if group == "autoscaling":
-        return ["v1"]
     return sorted({resource.version for resource in RESOURCES if resource.group == group})
 
 
