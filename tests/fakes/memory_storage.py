@@ -62,7 +62,9 @@ class MemoryStorage:
     async def _write(self, key: str, value: bytes | None) -> int:
         async with self._changed:
             self.revision += 1
-            if value is not None:
+            if value is None:
+                del self._entries[key]
+            else:
                 self._entries[key] = StoredEntry(key, value, self.revision)
             self._history.append(StorageChange(key, value, self.revision))
             self._changed.notify_all()
