@@ -397,7 +397,8 @@ def _build_request(arguments: dict[str, Any]) -> PlanRequest:
 
     values = {field.name: arguments[field.name] for field in fields(PlanRequest) if arguments.get(field.name)}
     values |= {name: tuple(value) for name, value in values.items() if isinstance(value, list)}
-    return PlanRequest(**values | {"drain": arguments.get("drain")})
+    values["drain"] = arguments.get("drain")  # False differs from the default
+    return PlanRequest(**values)
 
 
 def bring_up(spec: Path, target: Target, verbose: bool = False) -> RunHandle:
