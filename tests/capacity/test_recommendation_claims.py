@@ -6,6 +6,7 @@ import pandas as pd
 import pytest
 
 import meshlab
+from meshlab.capacity.explore.workers import with_worker_size
 from support.hosted import LARGE, build_hosted_cluster, with_offers
 
 pytestmark = pytest.mark.long
@@ -145,3 +146,13 @@ def test_the_headline_names_a_fork_that_stops_the_current_design():
     cluster = build_hosted_cluster().update("ethereum", image="ethereum/client-go:v1.17.11")
     assert "2027-01-26" in cluster.explore(horizon=HORIZON).title
     assert "2027-01-26" not in cluster.explore(horizon="1mo").title
+
+
+def test_the_first_offer_of_a_site_does_not_make_a_resized_server_dearer():
+    cluster = build_hosted_cluster()
+    larger = cluster.machine("worker-2").memory * 2
+    cluster = cluster.update("worker-5", memory=f"{larger / 2**30:.0f}GiB", monthly_cost=600)
+    huge = {"name": "huge", "sites": ["dc-1"], "cores": 128, "memory": "4TiB", "storage": ["30TB"] * 4}
+    for design in (cluster, with_offers(cluster, huge | {"monthly_cost": 3000})):
+        resized = with_worker_size(design, "2x-memory", ["worker-2"])
+        assert resized.machine("worker-2").monthly_cost == 600

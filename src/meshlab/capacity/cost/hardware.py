@@ -6,7 +6,14 @@ A machine's `gaps` name the fields that are assumed. `OLD_PRICE_GAP` marks a cos
 from dataclasses import replace
 
 from meshlab.capacity.cost.line import GIB, HOURS_PER_MONTH
-from meshlab.capacity.cost.offers import fit_offer, is_rented, list_bought_machines, sum_setup_fees
+from meshlab.capacity.cost.offers import (
+    OfferSource,
+    fit_offer,
+    is_rented,
+    list_bought_machines,
+    list_offers,
+    sum_setup_fees,
+)
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.cost.rack import (
     INCLUDED_DISK_BYTES,
@@ -26,13 +33,15 @@ def is_bare_metal(machine: Machine, topology: Topology) -> bool:
     return not (machine.host or machine.instance_type) and get_billing_category(machine, topology) == "rack"
 
 
-def carry_cost(old: Machine, new: Machine, topology: Topology, sampler: PriceSampler) -> Machine:
+def carry_cost(
+    old: Machine, new: Machine, topology: Topology, sampler: PriceSampler, source: OfferSource = list_offers
+) -> Machine:
     """Return the changed machine with its stated cost plus the difference. An unknown difference becomes a gap.
 
     A rented server cannot be changed, so it becomes the cheapest offer that is large enough.
     """
     if new != old and is_rented(old, topology):
-        return _replace_rented(old, new, topology, sampler)
+        return _replace_rented(old, new, fit_offer(topology, new, source), sampler)
     has_price_row = sampler.has_user_price(old.name)
     if new == old or (old.monthly_cost is None and old.purchase_cost is None and not has_price_row):
         return new
@@ -49,8 +58,7 @@ def carry_cost(old: Machine, new: Machine, topology: Topology, sampler: PriceSam
     return replace(new, monthly_cost=round(max(old.monthly_cost + difference, old.monthly_cost * share), 2))
 
 
-def _replace_rented(old: Machine, new: Machine, topology: Topology, sampler: PriceSampler) -> Machine:
-    offered = fit_offer(topology, new)
+def _replace_rented(old: Machine, new: Machine, offered: Machine | None, sampler: PriceSampler) -> Machine:
     # An offer does not state its system disk.
     is_comparable = [d for d in old.disks if d.system] == [d for d in new.disks if d.system]
     if offered and is_comparable and not sampler.has_user_price(old.name):

@@ -3,7 +3,7 @@
 An offer is a server size with a monthly price. A machine's `gaps` name the fields that were assumed, not stated.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from meshlab.capacity.cost.line import HOURS_PER_MONTH
@@ -19,10 +19,18 @@ _SYSTEM_DISK = Disk("sda", 480e9, "ssd", system=True)
 """The boot disk that an offered server is assumed to have beside its data disks."""
 _COPIED_PRICE_GAP = "monthly-cost: not an offer; priced like "
 
+type OfferSource = Callable[[Topology, str], tuple[Offer, ...]]
+"""Lists the servers of a site, the cheapest first: `list_offers` or `list_candidates`."""
+
 
 def list_offers(topology: Topology, site: str) -> tuple[Offer, ...]:
     """Return what an order can take at a site: its offers, or else its `list_copies`. The cheapest comes first."""
     return _sort_by_price(list_stated_offers(topology, site)) or list_copies(topology, site)
+
+
+def list_candidates(topology: Topology, site: str) -> tuple[Offer, ...]:
+    """Return what a search can take at a site: its offers and its copies, so that an offer only adds a choice."""
+    return _sort_by_price((*list_stated_offers(topology, site), *list_copies(topology, site)))
 
 
 def _sort_by_price(offers: Iterable[Offer]) -> tuple[Offer, ...]:
@@ -87,13 +95,13 @@ def sum_setup_fees(before: Topology, after: Topology) -> float:
     return sum((offer.setup_cost for offer in offers if offer), 0.0)
 
 
-def fit_offer(topology: Topology, wanted: Machine) -> Machine | None:
+def fit_offer(topology: Topology, wanted: Machine, source: OfferSource = list_offers) -> Machine | None:
     """Return a machine with the size and price of its site's cheapest offer that is large enough; None if none is.
 
     Its disks keep their names, and a spare disk of the offer is left out.
     """
     disks = sorted((disk for disk in wanted.disks if not disk.system), key=lambda disk: -disk.size)
-    for offer in list_offers(topology, wanted.site):
+    for offer in source(topology, wanted.site):
         sizes = dict(zip(disks, sorted(offer.storage, reverse=True), strict=False))
         has_disks = all(sizes.get(disk, 0.0) >= disk.size for disk in disks)
         has_port = not offer.network_rate or offer.network_rate >= wanted.network_rate

@@ -13,7 +13,7 @@ from meshlab.capacity.cost.bill import sample_monthly_total
 from meshlab.capacity.cost.hardware import estimate_purchase, is_bare_metal
 from meshlab.capacity.cost.instance_choices import is_burstable
 from meshlab.capacity.cost.line import is_spot
-from meshlab.capacity.cost.offers import is_rented, order_like, sum_setup_fees
+from meshlab.capacity.cost.offers import is_rented, list_offers, order_like, sum_setup_fees
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.capacity.explore import workers
 from meshlab.capacity.explore.chain_placement import add_server, with_machines
@@ -90,7 +90,7 @@ class WorkerChange:
         for name in self.uncordoned:
             topology = topology.with_component(workers.uncordon(topology.machine(name)))
         for size, names in self.resizes:
-            topology = workers.with_worker_size(topology, size, names)
+            topology = workers.with_worker_size(topology, size, names, list_offers)
         topology, _ = workers.add_workers(topology, [order_like(topology, m) for m in self.added])
         for workload in dict.fromkeys(workload for workload, _ in self.dedicated):
             templates = [order_like(topology, m) for owner, m in self.dedicated if owner == workload]

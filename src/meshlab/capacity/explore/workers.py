@@ -16,7 +16,7 @@ from typing import Any
 
 from meshlab.capacity.cost.hardware import carry_cost
 from meshlab.capacity.cost.instance_choices import get_series
-from meshlab.capacity.cost.offers import label_copy
+from meshlab.capacity.cost.offers import OfferSource, label_copy, list_candidates
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.model import Component, Firewall, InputError, Machine, MachineGroup, Topology, Workload
 from meshlab.model.components import is_specified
@@ -313,17 +313,19 @@ def has_known_size(machine: Machine) -> bool:
     return all(getattr(machine, key) and is_specified(machine, key) for key in ("cores", "memory"))
 
 
-def with_worker_size(topology: Topology, value: str, only: Collection[str] = ()) -> Topology:
+def with_worker_size(
+    topology: Topology, value: str, only: Collection[str] = (), source: OfferSource = list_candidates
+) -> Topology:
     """Resize the workers, or `only` these machines, by a factor or to an instance type.
 
-    A resized machine keeps its own `monthly_cost`, plus the difference.
+    A resized machine keeps its own `monthly_cost`, plus the difference. A rented one becomes a server of `source`.
     """
     if value == "1x":
         return topology
     names = set(only) or {m.name for m in topology.workers or list_schedulable_machines(topology)}
     sampler = PriceSampler(1, 0, topology=topology)
     components = (
-        carry_cost(component, resize_machine(component, value), topology, sampler)
+        carry_cost(component, resize_machine(component, value), topology, sampler, source)
         if isinstance(component, Machine) and component.name in names
         else component
         for component in topology
