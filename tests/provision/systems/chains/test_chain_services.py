@@ -366,3 +366,10 @@ def test_addresses_are_read_from_the_live_objects(hardened):
         "loadBalancer": {"ingress": [{"ip": "fd00::5"}]}
     }
     assert read_urls()["solana-external"] == ["http://[fd00::5]:8899"]
+
+
+def test_a_plan_refuses_two_chains_on_one_machine():
+    """The pods' anti-affinity would leave the second one Pending."""
+    cluster = meshlab.load("hardened").update("tron", machines=["worker-1", "worker-6"])
+    with pytest.raises(CannotPlan, match="solana and tron both list worker-1"):
+        cluster.plan()

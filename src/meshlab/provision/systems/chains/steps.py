@@ -110,15 +110,17 @@ def _add_endpoints(
 
 
 def _require_free_machines(builder: PlanBuilder, workloads: Sequence[Workload]) -> None:
-    """A role and a machine identify a replica, and a machine runs only one chain pod."""
+    """A machine runs only one chain pod: its anti-affinity would leave a second one Pending, whatever its chain."""
     owners: dict[tuple[str, str], str] = {}
     for workload in workloads:
         if repeated := [name for name, count in Counter(workload.machines).items() if count > 1]:
             raise CannotPlan(
                 f"{workload.name}: `machines` repeats {join_names(repeated)}. Each replica needs its own machine"
             )
+        # A report describes such a cluster anyway, as long as the role and the machine identify each replica.
+        scope = workload.role if builder.report_only else ""
         for machine in workload.machines:
-            owner = owners.setdefault((workload.role, machine), workload.name)
+            owner = owners.setdefault((scope, machine), workload.name)
             if owner != workload.name:
                 raise CannotPlan(
                     f"{owner} and {workload.name} both list {machine} in `machines`. Each replica needs its own machine"
