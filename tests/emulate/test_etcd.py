@@ -17,7 +17,8 @@ from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.etcd.member import METRICS_PORT, EtcdMember, TlsFiles
 from meshlab.emulate.etcd.wire import Alarm, Compacted, EtcdError, EtcdUnavailable, KeyValue, prefix_end
 from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage
-from meshlab.emulate.network.emulated_network import EmulatedNetwork, LinkPolicy
+from meshlab.emulate.network.emulated_network import EmulatedNetwork
+from meshlab.emulate.network.links import LinkPolicy
 from meshlab.emulate.processes.processes import ProcessTable, find_orphans
 from support.addresses import network
 from support.clock import WAIT_TIMEOUT_S, until

@@ -12,7 +12,7 @@ import pytest
 from fakes.talos_site import until
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.faults.injector import ClusterFaultInjector
-from meshlab.emulate.network.emulated_network import LinkPolicy
+from meshlab.emulate.network.links import LinkPolicy
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.talos.hardware import DiskSpec, Hardware
 from meshlab.emulate.talos.status_resources import publish_disks

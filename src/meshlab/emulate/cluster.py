@@ -24,7 +24,8 @@ from meshlab.emulate.kubernetes.system_manifests import build_cni_placeholder
 from meshlab.emulate.kubespan.discovery import DiscoveryService
 from meshlab.emulate.network.addresses import PRIVATE_RANGES, find_private_range, loopback
 from meshlab.emulate.network.api_faults import ApiFaultInjector
-from meshlab.emulate.network.emulated_network import EmulatedNetwork, LinkPolicy
+from meshlab.emulate.network.emulated_network import EmulatedNetwork
+from meshlab.emulate.network.links import LinkPolicy
 from meshlab.emulate.network.sources import can_identify_users
 from meshlab.emulate.omni.joining import join
 from meshlab.emulate.omni.service import Omni

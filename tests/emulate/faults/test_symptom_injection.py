@@ -22,7 +22,7 @@ from meshlab.emulate.faults.injector import COMPONENT_FAULTS, ClusterFaultInject
 from meshlab.emulate.faults.log_templates import list_injectable_logs, render
 from meshlab.emulate.faults.recipes import recipe
 from meshlab.emulate.faults.symptoms import list_symptoms
-from meshlab.emulate.network.emulated_network import LinkPolicy
+from meshlab.emulate.network.links import LinkPolicy
 from meshlab.emulate.talos.log import KernelLog
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.pipeline import analyse_files

@@ -12,8 +12,8 @@ from dataclasses import replace
 
 import pytest
 
-from meshlab.emulate.network.emulated_network import EmulatedNetwork, LinkPolicy, PortTaken
-from meshlab.emulate.network.links import DirectedLink, Pipe, next_retransmission
+from meshlab.emulate.network.emulated_network import EmulatedNetwork, PortTaken
+from meshlab.emulate.network.links import DirectedLink, LinkPolicy, Pipe, next_retransmission
 from meshlab.emulate.network.ports import free_port
 from support.addresses import network, to_loopback_prefix
 from support.clock import WAIT_TIMEOUT_S

@@ -25,7 +25,8 @@ from meshlab.emulate.faults.interface import (
     require_name,
     require_powered_machine,
 )
-from meshlab.emulate.network.emulated_network import OUTSIDE, LinkPolicy
+from meshlab.emulate.network.emulated_network import OUTSIDE
+from meshlab.emulate.network.links import LinkPolicy
 from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.model import Discovery, MeshlabError, Orchestrator, RaftGroup
 from meshlab.model.components import Service, Workload

@@ -2,7 +2,6 @@
 
 from typing import Protocol
 
-from meshlab.emulate.etcd.member import EmulatedNetwork
 from meshlab.emulate.kubernetes.client.client import BalancerTimes, KubeClient
 from meshlab.emulate.kubernetes.controllers.managers import EmulatedManagers, ManagerTimes
 from meshlab.emulate.kubernetes.server.credentials import (
@@ -11,6 +10,7 @@ from meshlab.emulate.kubernetes.server.credentials import (
     create_client_context,
 )
 from meshlab.emulate.network.addresses import loopback
+from meshlab.emulate.network.emulated_network import EmulatedNetwork
 
 API_PORT = 6443
 

@@ -15,7 +15,8 @@ from typing import Any
 
 from meshlab.base.errors import LiveError
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.emulated_network import OUTSIDE, EmulatedNetwork, LinkPolicy
+from meshlab.emulate.network.emulated_network import OUTSIDE, EmulatedNetwork
+from meshlab.emulate.network.links import LinkPolicy
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.log_file import describe_tail

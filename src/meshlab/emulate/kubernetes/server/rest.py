@@ -9,7 +9,8 @@ from dataclasses import replace
 from typing import Any
 
 from aiohttp import web
-from ruamel.yaml import YAML, YAMLError
+from ruamel.yaml import YAML
+from ruamel.yaml.error import YAMLError
 
 from meshlab.emulate.kubernetes.objects import patches, protobuf, schemas, selectors, status
 from meshlab.emulate.kubernetes.objects.resources import get_resource

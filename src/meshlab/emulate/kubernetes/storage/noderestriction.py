@@ -39,7 +39,7 @@ def check_node_write(user: str, new: Object, old: Object | None = None) -> None:
         )
     labels = selectors.get_labels(new)
     old_labels = selectors.get_labels(old) if old is not None else {}
-    changed_labels = (label for label in labels | old_labels if labels.get(label) != old_labels.get(label))
+    changed_labels = (key for key in {*labels, *old_labels} if labels.get(key) != old_labels.get(key))
     if restricted_labels := sorted(label for label in changed_labels if _is_restricted_label(label)):
         message = "is not allowed to modify labels"
         if old is None:
