@@ -60,10 +60,11 @@ class LatencyDetails:
 
     def to_dict(self) -> dict[str, Any]:
         """Return the document of ``meshlab latency --json``."""
-        requests = zip(self.result.requests, self._tunnels, strict=True)
+        pairs = zip(self.result.requests, self._tunnels, strict=True)
+        requests = [{**latency.to_dict(), "tunnel": asdict(tunnel)} for latency, tunnel in pairs]
         return {
             **self._conditions,
-            "requests": [{**latency.to_dict(), "tunnel": asdict(tunnel)} for latency, tunnel in requests],
+            "requests": requests,
             "before": [latency.to_dict() for latency in self._baseline],
             "timers": [advice.to_dict() for advice in self._timers],
             "notes": list(self.result.notes),

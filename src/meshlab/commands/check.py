@@ -49,7 +49,7 @@ def check(
     with errors_as_options(), progress_bar("checking") as progress:
         topology = load_topology(spec)
         base = None if against is None else _load_base(against, spec)
-        result = DesignCheck(topology, base, budget, horizon_s, on or today(), progress)
+        result = DesignCheck(topology, base, budget, horizon=horizon_s, day=on or today(), progress=progress)
     if as_json:
         print_json(result.to_dict())
     else:

@@ -45,9 +45,8 @@ def text_table(
 
 def _render_grid(columns: Sequence[str], rows: Sequence[Sequence[str]], widths: Sequence[int]) -> str:
     """Return the headings, a rule and the rows. A wrapped heading ends at the rule."""
-    aligners = [
-        str.rjust if _is_numeric([row[index] for row in rows]) else str.ljust for index in range(len(columns))
-    ]
+    cells_by_column = ([row[index] for row in rows] for index in range(len(columns)))
+    aligners = [str.rjust if _is_numeric(cells) else str.ljust for cells in cells_by_column]
 
     def wrap_cells(cells: Sequence[str]) -> list[list[str]]:
         return [_wrap_cell(cell, width) for cell, width in zip(cells, widths, strict=True)]

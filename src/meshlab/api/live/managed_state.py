@@ -191,11 +191,11 @@ class _ChainReads:
             return ManagedState()
         addresses = self._addresses.wait()
         failure = self._addresses.failure
+        lags = {pod: read.wait() or ChainSyncStatus(lag_s=None) for pod, read in self._lags.items()}
+        peers = {pod: count for pod, read in self._peers.items() if (count := read.wait()) is not None}
         return ManagedState(
-            chain_sync={pod: read.wait() or ChainSyncStatus(lag_s=None) for pod, read in self._lags.items()},
-            inbound_peers={
-                pod: count for pod, read in self._peers.items() if (count := read.wait()) is not None
-            },
+            chain_sync=lags,
+            inbound_peers=peers,
             chain_addresses=addresses,
             notes=(f"The chains' addresses could not be read: {failure}",) if failure else (),
         )

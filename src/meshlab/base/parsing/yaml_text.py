@@ -96,7 +96,9 @@ def _parse_documents(
     from ruamel.yaml.reader import ReaderError
 
     def compose(events: _ParserEvents, resolve: Callable[..., Any]) -> list[Any]:
-        composer = _Composer(events, resolve, file, limits.with_env_overrides(), unique, verbatim)
+        composer = _Composer(
+            events, resolve, file, limits.with_env_overrides(), require_unique_keys=unique, verbatim=verbatim
+        )
         return list(composer.iter_documents(max_documents))
 
     if libyaml_events := _parse_with_libyaml(text):
