@@ -18,7 +18,7 @@ from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.upgrading import NON_FACTORY_IMAGE_MESSAGE
 from meshlab.provision.systems.retries import query_each
-from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
+from meshlab.provision.systems.talos.calls import probe_talos
 from meshlab.provision.systems.talos.installer import (
     Installation,
     VerifyExtensions,
@@ -71,10 +71,9 @@ def read_installations(
     """Read what each machine has installed. Raises `CannotPlan` if one does not respond."""
 
     def read(machine: Machine) -> Installation:
-        with (
-            translate_talos_errors(f"reading the system extensions of {machine.name}"),
-            context.connections.talos(machine.address, timeout_s=PROBE_TIMEOUT_S) as client,
-        ):
+        with probe_talos(
+            context, machine.address, f"reading the system extensions of {machine.name}"
+        ) as client:
             # Omni selects the installer itself and denies access to the machine config.
             return Installation(read_extensions(client)) if mode == "omni" else Installation.read(client)
 

@@ -41,8 +41,7 @@ from meshlab.provision.systems.talos.installer import Installation, format_omni_
 from meshlab.provision.systems.talos.rebooting import supports_staged_upgrade
 from meshlab.provision.systems.talos.steps import ETCD_VOTERS_DURATION
 from meshlab.provision.systems.vault.omni_upgrade import KeepUnsealed
-from meshlab.provision.systems.vault.operations import WaitForVaultVoters
-from meshlab.provision.systems.vault.steps import VOTERS_DURATION
+from meshlab.provision.systems.vault.steps import add_vault_voters_wait
 from meshlab.review.table import SEALED_UPGRADE_RISK
 
 CALL_DURATION = StepDuration(1.0, 0.5, 0.3)
@@ -358,13 +357,8 @@ def _add_vault_voters_wait(
 ) -> str:
     workload = builder.find_vault()
     assert workload is not None
-    return builder.add(
-        f"vault/voters-{suffix}",
-        WaitForVaultVoters(pods=vault.list_pod_names(workload.replicas)),
-        title=f"Wait for {workload.replicas} Vault voters",
-        why=reason,
-        duration=VOTERS_DURATION,
-        needs=prerequisites,
+    return add_vault_voters_wait(
+        builder, f"vault/voters-{suffix}", vault.list_pod_names(workload.replicas), reason, prerequisites
     )
 
 

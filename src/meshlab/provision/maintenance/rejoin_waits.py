@@ -24,8 +24,7 @@ from meshlab.provision.systems.kubernetes.steps import API_DURATION
 from meshlab.provision.systems.kubernetes.waits import ApiReady
 from meshlab.provision.systems.talos.cluster_operations import WaitForEtcdVoters
 from meshlab.provision.systems.talos.steps import ETCD_VOTERS_DURATION
-from meshlab.provision.systems.vault.operations import WaitForVaultVoters
-from meshlab.provision.systems.vault.steps import VOTERS_DURATION, add_unseal_steps
+from meshlab.provision.systems.vault.steps import add_unseal_steps, add_vault_voters_wait
 
 BASELINE_DURATION = StepDuration(2.0, 0.5, 0.3)
 NODE_READY_DURATION = StepDuration(30.0, 0.5, 2.0)
@@ -249,13 +248,12 @@ def add_vault_and_chain_recovery(builder: PlanBuilder, machine: Machine, last_st
             builder, pods, reason, last_step, id_suffix=step_ids.format_recovery_suffix(name)
         )
         last_steps = [
-            builder.add(
+            add_vault_voters_wait(
+                builder,
                 f"vault/voters-after-{name}",
-                WaitForVaultVoters(pods=pods),
-                title=f"Wait for {workload.replicas} Vault voters",
-                why="Taking the next node down before all Vault voters are healthy could lose quorum.",
-                duration=VOTERS_DURATION,
-                needs=unseal_steps,
+                pods,
+                "Taking the next node down before all Vault voters are healthy could lose quorum.",
+                unseal_steps,
             )
         ]
     return [

@@ -8,7 +8,7 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.reading import read_kinds
 from meshlab.provision.systems.kubernetes.upgrading import read_static_pod_versions
 from meshlab.provision.systems.retries import call_with_retries, query_each
-from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
+from meshlab.provision.systems.talos.calls import probe_talos
 from meshlab.review.compatibility import parse_version
 
 
@@ -82,10 +82,7 @@ class _NodeVersions:
 
 
 def _query_node(context: OperationContext, machine: Machine) -> _NodeVersions:
-    with (
-        translate_talos_errors(f"querying {machine.name}"),
-        context.connections.talos(machine.address, timeout_s=PROBE_TIMEOUT_S) as client,
-    ):
+    with probe_talos(context, machine.address, f"querying {machine.name}") as client:
         version = client.talos_version()
         if machine.role != "control-plane":
             return _NodeVersions(version)

@@ -14,6 +14,8 @@ from meshlab.base.units import humanize_duration
 from meshlab.live.registry import is_loopback
 from meshlab.live.secret import Secret
 from meshlab.live.state_location import StateLocation
+from meshlab.live.talos import pki
+from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.model import LiveError, MeshlabError, Topology
 from meshlab.model.alerts import format_backup_job
 from meshlab.model.components.services import SNAPSHOT_FOLDER
@@ -163,9 +165,6 @@ class BackupSecret(SecretObject):
         return probe
 
     def _needs_talosconfig(self, context: OperationContext) -> bool:
-        from meshlab.live.talos import pki
-        from meshlab.live.talos.talosconfig import Talosconfig
-
         if not self.talos_endpoint:
             return False
         stored = context.secret_store.get(_TALOSCONFIG_ENTRY)
@@ -175,8 +174,6 @@ class BackupSecret(SecretObject):
         return not pki.is_issued_by(config.certificate, context.connections.talos_secrets.os.certificate)
 
     def renew(self, context: OperationContext) -> None:
-        from meshlab.live.talos.talosconfig import Talosconfig
-
         if self._needs_talosconfig(context):
             config = Talosconfig.issue(
                 context.connections.talos_secrets,

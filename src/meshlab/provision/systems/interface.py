@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, is_dataclass, replace
 from typing import Any, ClassVar, Self
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.live import yaml_text
 from meshlab.model import Topology
 from meshlab.provision.plan.builder import PlanBuilder
@@ -20,8 +21,8 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.exported import Export
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed, Unreachable
 from meshlab.provision.systems.permissions import Permission
+from meshlab.provision.systems.retries import tolerate_transient_errors
 
-_MAX_LISTED_RESOURCES = 8
 _DATA_OF_MACHINE = {
     Destroys.EPHEMERAL: "the EPHEMERAL volume of {}",
     Destroys.SYSTEM_VOLUMES: "the STATE and EPHEMERAL volumes of {}",
@@ -34,11 +35,9 @@ _ROLLOUT_SETTINGS = frozenset({"may_reboot", "unchecked", "keeps_type", "omni_ro
 
 def format_unowned_message(resources: Iterable[LiveResource]) -> str:
     """Return the error message for resources that are not owned, including how to proceed."""
-    names = list(dict.fromkeys(map(str, resources)))
-    listed = ", ".join(names[:_MAX_LISTED_RESOURCES])
-    more = f" and {len(names) - _MAX_LISTED_RESOURCES} more" if len(names) > _MAX_LISTED_RESOURCES else ""
+    names = join_truncated(dict.fromkeys(map(str, resources)))
     return (
-        f"refusing to touch what this meshlab state did not create or adopt: {listed}{more}."
+        f"refusing to touch what this meshlab state did not create or adopt: {names}."
         " If meshlab created it, use that state's target or restore its backup. To take it over, run"
         " `meshlab apply SPEC --adopt` (Python: plan(adopt=True)). Otherwise check the credentials, or rename the"
         " cluster or the resource"
@@ -78,6 +77,10 @@ class Operation(ABC):
     """The system whose credentials it issues for the steps after it."""
     traits: ClassVar[Trait] = Trait.NONE
     restarts_machines: ClassVar[bool] = False
+    always_restarts: ClassVar[tuple[str, ...]] = ()
+    """What every step restarts, if that is not its machines."""
+    always_erases: ClassVar[tuple[str, ...]] = ()
+    """What every step erases, if that is not a volume of its machines."""
     disruption: ClassVar[Disruption] = Disruption()
     destroys: ClassVar[Destroys | None] = None
     """The most that `perform` can destroy. Only a wait leaves this None."""
@@ -127,7 +130,7 @@ class Operation(ABC):
         destroys = self.destroys_when_undone if removes else self.destroys
         only_reads = destroys is None or self.step.intent == "check"
         written = () if only_reads else resource or machines
-        erases: tuple[str, ...] = ()
+        erases = self.always_erases
         if destroys in _DATA_OF_MACHINE:
             erases = tuple(_DATA_OF_MACHINE[destroys].format(machine) for machine in machines)
         declaration = Declaration(
@@ -136,7 +139,7 @@ class Operation(ABC):
             issues_credentials=self.issues_credentials,
             machines=machines,
             destroys=destroys,
-            restarts=machines if self.restarts_machines else (),
+            restarts=machines if self.restarts_machines else self.always_restarts,
             erases=erases,
             disruption=self.disruption,
         )
@@ -198,6 +201,14 @@ class Operation(ABC):
     def wait_until(self, context: OperationContext, check: Callable[[], Probe], deadline_s: float) -> Result:
         """Wait for a state. Subclasses override this to stop early when it can no longer be reached."""
         return context.wait_until(check, deadline_s, self.step.title)
+
+    def poll(self, context: OperationContext, check: Callable[[], Probe], deadline_s: float) -> Result:
+        """Wait for a state, and keep waiting if `check` fails with a retryable error."""
+        return self.wait_until(context, lambda: tolerate_transient_errors(check), deadline_s)
+
+    def wait_for_probe(self, context: OperationContext, deadline_s: float) -> Result:
+        """Poll until `probe` finds the step's result."""
+        return self.poll(context, lambda: self.probe(context), deadline_s)
 
     def absence_proves_no_effect(self, context: OperationContext) -> bool:
         """Return whether an `Absent` probe proves that an earlier attempt had no effect.

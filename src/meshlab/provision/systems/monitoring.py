@@ -11,9 +11,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.base.parsing.coercion import dig
+from meshlab.live.kubernetes import KubernetesApi
 from meshlab.model import LiveError, MeshlabError, Topology
 from meshlab.model.alerts import CLUSTER_LABEL, reports_height
 from meshlab.model.components.settings import ETCD_METRICS_PORT, Monitoring
@@ -34,9 +35,6 @@ from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.prometheus import verification
 from meshlab.provision.systems.prometheus.selection import Labels, LabelsByKind, Selectors
 from meshlab.provision.systems.verify import VerifyCluster
-
-if TYPE_CHECKING:
-    from meshlab.live.kubernetes import KubernetesApi
 
 _DERIVED_ANNOTATION = "meshlab/derived-labels"
 """The keys of the labels that an object has because of Prometheus's selectors."""

@@ -1,9 +1,9 @@
-"""Retry the read-only requests that planning and preflight checks make."""
+"""Retry the read-only requests of planning, preflight checks and waits."""
 
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.outcome import Absent, Probe, StepFailed
 
 MAX_ATTEMPTS = 3
 """Requests are retried because a busy machine or network may drop one."""
@@ -24,6 +24,16 @@ def call_with_retries[ResponseT](request: Callable[[], ResponseT]) -> ResponseT:
             if not _is_transient(error):
                 raise
     return request()
+
+
+def tolerate_transient_errors(check: Callable[[], Probe]) -> Probe:
+    """Call `check`, and turn a retryable failure into `Absent` so that the surrounding wait continues."""
+    try:
+        return check()
+    except StepFailed as error:
+        if error.reaction in ("stop", "needs-you"):
+            raise
+        return Absent(str(error))
 
 
 def query_each[ItemT, ResponseT](

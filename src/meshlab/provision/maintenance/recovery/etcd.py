@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.etcd_database import EtcdBackupStream, InvalidEtcdBackupError
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
@@ -33,7 +34,7 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.steps import API_DURATION, NODES_READY_DURATION
 from meshlab.provision.systems.kubernetes.waits import ApiReady, NodesReady
 from meshlab.provision.systems.retries import query_each
-from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
+from meshlab.provision.systems.talos.calls import probe_talos
 from meshlab.provision.systems.talos.cluster_operations import (
     WaitForEtcdVoters,
 )
@@ -153,12 +154,7 @@ def _query_nodes(context: OperationContext, topology: Topology) -> list[EtcdNode
 
 
 def _query_node(context: OperationContext, machine: Machine) -> EtcdNodeState:
-    from meshlab.live.talos.errors import TalosError
-
-    with (
-        translate_talos_errors(f"querying {machine.name}"),
-        context.connections.talos(machine.address, timeout_s=PROBE_TIMEOUT_S) as client,
-    ):
+    with probe_talos(context, machine.address, f"querying {machine.name}") as client:
         service = client.service_list().get("etcd")
         # Talos keeps etcd in `Preparing` while it has no data and waits to be bootstrapped or to join.
         if service is None or service.state == "Preparing":

@@ -15,13 +15,13 @@ from meshlab.provision.systems.vault.operations import (
     RestartVaultPod,
     UnsealVault,
     WaitForVaultLeader,
-    WaitForVaultVoters,
 )
 from meshlab.provision.systems.vault.steps import (
     UNSEAL_DURATION,
     VAULT_CALL_DURATION,
     VOTERS_DURATION,
     add_vault_steps,
+    add_vault_voters_wait,
 )
 from meshlab.provision.workloads import has_only_workloads, with_shamir_seal
 
@@ -137,13 +137,12 @@ def _add_recovery_steps(builder: PlanBuilder, pods: list[str], survivors: list[s
         natural_key=f"ConfigMap {vault.NAMESPACE}/{vault.RECOVERY_CONFIG_MAP}",
     )
     join_steps = [_add_unseal(builder, pod, peers_deleted) for pod in pods if pod not in survivors]
-    builder.add(
+    add_vault_voters_wait(
+        builder,
         "vault/voters",
-        WaitForVaultVoters(pods=pods),
-        title=f"Wait for {len(pods)} Vault voters",
-        why="The other Vault pods replicate the data and are then promoted to voters.",
-        duration=VOTERS_DURATION,
-        needs=join_steps,
+        pods,
+        "The other Vault pods replicate the data and are then promoted to voters.",
+        join_steps,
     )
 
 

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from meshlab.live.target import Target
+from meshlab.live.vault.archive import NotASnapshot, verify_snapshot
 from meshlab.model import InputError, Topology
 from meshlab.provision.maintenance.snapshots import add_vault_snapshot, require_vault_access
 from meshlab.provision.observed_state import ObservedState
@@ -98,8 +99,6 @@ def get_restored_snapshot(plan: Plan) -> Path | None:
 
 
 def _resolve_snapshot(context: OperationContext, snapshot: Path) -> RestoreSource:
-    from meshlab.live.vault.archive import NotASnapshot, verify_snapshot
-
     store = open_snapshot_store(context)
     is_stored = str(snapshot) in store
     if not is_stored and not snapshot.is_file():

@@ -51,13 +51,13 @@ from meshlab.provision.systems.secret_store.ca_rotation import (
     UpdateMachineCas,
     extract_cas,
 )
-from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
+from meshlab.provision.systems.talos.calls import probe_talos
 from meshlab.provision.systems.vault.keys import INIT_REPLY, has_token
-from meshlab.provision.systems.vault.operations import RestartVaultPod, WaitForVaultVoters
+from meshlab.provision.systems.vault.operations import RestartVaultPod
 from meshlab.provision.systems.vault.steps import (
     VAULT_CALL_DURATION,
-    VOTERS_DURATION,
     add_unseal_steps,
+    add_vault_voters_wait,
     build_kubernetes_auth,
 )
 
@@ -233,10 +233,7 @@ def _require_known_cas(
     """Raise `CannotPlan` unless every machine is reachable and trusts only CAs from the secret store."""
 
     def read_config(machine: Machine) -> Secret[str]:
-        with (
-            translate_talos_errors(f"querying {machine.name}"),
-            context.connections.talos(machine.address, timeout_s=PROBE_TIMEOUT_S) as client,
-        ):
+        with probe_talos(context, machine.address, f"querying {machine.name}") as client:
             return client.machine_configuration()
 
     configs = dict(
@@ -371,11 +368,10 @@ def _add_pod_updates(
 def _add_vault_voters_wait(
     builder: PlanBuilder, pods: list[str], suffix: str, prerequisites: Sequence[str]
 ) -> str:
-    return builder.add(
+    return add_vault_voters_wait(
+        builder,
         f"vault/voters-{suffix}",
-        WaitForVaultVoters(pods=pods),
-        title=f"Wait for {len(pods)} Vault voters",
-        why="A Vault pod is restarted only when all others are healthy voters.",
-        duration=VOTERS_DURATION,
-        needs=prerequisites,
+        pods,
+        "A Vault pod is restarted only when all others are healthy voters.",
+        prerequisites,
     )

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from meshlab.live.target import Target
+from meshlab.live.vault import Seal
 from meshlab.model import State, Topology, Workload
 from meshlab.provision.maintenance.snapshots import add_vault_snapshot, require_vault_access
 from meshlab.provision.manifests import vault
@@ -44,9 +44,6 @@ from meshlab.provision.systems.vault.steps import (
     build_server_config_map,
     build_server_stateful_set,
 )
-
-if TYPE_CHECKING:
-    from meshlab.live.vault import Seal
 
 POD_RESTART_DURATION = StepDuration(40.0, 0.4, 8.0)
 _RESUMABLE_OUTCOMES = (Outcome.PENDING, Outcome.RUNNING, Outcome.HELD)

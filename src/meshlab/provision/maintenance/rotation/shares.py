@@ -10,9 +10,8 @@ from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import build_plan
-from meshlab.provision.systems.vault.operations import WaitForVaultVoters
 from meshlab.provision.systems.vault.rekeying import Rekey
-from meshlab.provision.systems.vault.steps import VOTERS_DURATION, add_unseal_steps
+from meshlab.provision.systems.vault.steps import add_unseal_steps, add_vault_voters_wait
 
 REKEY_DURATION = StepDuration(3.0, 0.5, 0.5)
 MAX_SHARES = 255
@@ -45,13 +44,8 @@ def plan_rekey(topology: Topology, target: Target, shares: str) -> Plan:
 def _add_rekey_steps(builder: PlanBuilder, pods: list[str], threshold: int, share_count: int) -> None:
     reason = "A Vault pod that is down during the rekey would still need the old keys."
     unseal_steps = add_unseal_steps(builder, pods, reason)
-    voters_ready = builder.add(
-        "vault/voters",
-        WaitForVaultVoters(pods=pods),
-        title=f"Wait for {len(pods)} Vault voters",
-        why="Every Vault pod must receive the new keys.",
-        duration=VOTERS_DURATION,
-        needs=unseal_steps,
+    voters_ready = add_vault_voters_wait(
+        builder, "vault/voters", pods, "Every Vault pod must receive the new keys.", unseal_steps
     )
     builder.add(
         "vault/rekey",

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
+from meshlab.live.aws import dns
+from meshlab.live.aws.dns import TTL_S, PrivateZone, list_private_zones, list_records
+from meshlab.live.aws.network import allocate_address, associate_address, release_address
+from meshlab.live.aws.session import AwsSession
 from meshlab.model import Machine, Topology
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
@@ -26,10 +30,6 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.results import AwsResult
 from meshlab.review.endpoint_host import find_own_dns_name
-
-if TYPE_CHECKING:
-    from meshlab.live.aws.dns import PrivateZone
-    from meshlab.live.aws.session import AwsSession
 
 ENDPOINT_STEP_ID = "aws/endpoint"
 _OWNER_SEPARATOR = " meshlab:owner="
@@ -130,8 +130,6 @@ class ElasticAddress(AwsOperation):
             yield FieldDiff("instance", resource.instance or None, instance_id or self.machine, description)
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
-        from meshlab.live.aws.network import allocate_address, associate_address
-
         resource = self.find(context) or self.keep_unless_fenced(
             allocate_address(aws, self.build_tags(context)), context
         )
@@ -139,8 +137,6 @@ class ElasticAddress(AwsOperation):
         return self.describe(resource)
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
-        from meshlab.live.aws.network import release_address
-
         if resource.association:  # termination disassociates it; never take it from another instance
             raise StepFailed(
                 f"{resource.public_ip} is still used by {resource.instance or 'an interface'}", "retry"
@@ -171,8 +167,6 @@ def format_zone_comment(cluster: str, region: str) -> str:
 
 def find_cluster_zones(context: OperationContext) -> list[PrivateZone]:
     """Return the private hosted zones created for the cluster."""
-    from meshlab.live.aws.dns import list_private_zones
-
     zones = list_private_zones(context.connections.aws)
     return [zone for zone in zones if zone.comment.partition(_OWNER_SEPARATOR)[0] == get_zone_marker(context)]
 
@@ -227,16 +221,12 @@ class EndpointZone(AwsOperation):
         return Found.with_details(of_others=foreign_zone_id) if foreign_zone_id else outcome
 
     def _find_foreign_zone(self, context: OperationContext) -> str:
-        from meshlab.live.aws import dns
-
         aws = context.connections.aws
         vpc = context.find_resource_id("aws/vpc")
         same_name_ids = (zone.id for zone in dns.list_private_zones(aws) if zone.name == self.dns_name)
         return next((zone for zone in same_name_ids if vpc in dns.list_zone_vpcs(aws, zone)), "")
 
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
-        from meshlab.live.aws import dns
-
         self._require_name(resource.name)
         aws = context.connections.aws
         vpc = context.find_resource_id("aws/vpc")
@@ -259,8 +249,6 @@ class EndpointZone(AwsOperation):
             )
 
     def _diff_a_record(self, zone: PrivateZone, aws: AwsSession) -> Iterator[FieldDiff]:
-        from meshlab.live.aws.dns import list_records
-
         a_records = (
             record for record in list_records(aws, zone.id) if (record.name, record.type) == (zone.name, "A")
         )
@@ -271,8 +259,6 @@ class EndpointZone(AwsOperation):
             yield FieldDiff("DNS A record", ", ".join(addresses) or None, ", ".join(self.addresses))
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
-        from meshlab.live.aws import dns
-
         resource = self.find(context)
         vpc = context.require_result("aws/vpc").resource_id
         if resource is None:
@@ -284,8 +270,6 @@ class EndpointZone(AwsOperation):
         return self.describe(resource)
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
-        from meshlab.live.aws import dns
-
         records = dns.list_records(aws, resource.id)
         if foreign_records := [
             f"{record.type} {record.name}"
@@ -302,8 +286,6 @@ class EndpointZone(AwsOperation):
         dns.delete_zone(aws, resource.id)
 
     def add_terraform_blocks(self, config: TerraformConfig) -> None:
-        from meshlab.live.aws.dns import TTL_S
-
         zone = {
             "name": self.dns_name,
             "comment": format_zone_comment(config.cluster, config.region),
@@ -344,8 +326,6 @@ class RemoveFromEndpoint(EndpointZone):
             return Found(differs=tuple(self._diff_a_record(zone, context.connections.aws)) if zone else ())
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
-        from meshlab.live.aws import dns
-
         if zone := self.find(context):
             dns.set_apex_addresses(aws, zone, self.addresses)
         return Result()

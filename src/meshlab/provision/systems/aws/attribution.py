@@ -3,6 +3,8 @@
 import json
 from datetime import UTC, datetime
 
+from meshlab.live.aws.errors import AwsError
+from meshlab.live.aws.trail import iter_resource_changes
 from meshlab.provision.state.records import COMPLETION_KINDS
 from meshlab.provision.systems.context import OperationContext
 
@@ -13,9 +15,6 @@ def describe_last_change(context: OperationContext, step: str) -> str:
     Return an empty string if there was none, CloudTrail has not delivered it yet (about 15 minutes), or access
     is denied.
     """
-    from meshlab.live.aws.errors import AwsError
-    from meshlab.live.aws.trail import iter_resource_changes
-
     rows = context.journal.records() if context.journal else []
     last_settled = next(
         (row for row in reversed(rows) if row.step == step and row.kind in COMPLETION_KINDS), None

@@ -22,10 +22,13 @@ from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
+from typing import Any, ClassVar, NamedTuple
 
 from meshlab.base.units import humanize_duration
 from meshlab.live import permission
+from meshlab.live.aws.errors import AwsError, ErrorKind
+from meshlab.live.aws.session import AwsSession
+from meshlab.live.aws.sweep import find_by_tag
 from meshlab.model import Topology
 from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.destruction import Destroys
@@ -40,10 +43,6 @@ from meshlab.provision.systems.exported import Export
 from meshlab.provision.systems.interface import Operation, WaitOperation, require_owned
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Reaction, Result, StepFailed, Unclear
 from meshlab.provision.systems.permissions import Permission
-
-if TYPE_CHECKING:
-    from meshlab.live.aws.session import AwsSession
-
 
 AWS_CALL_DURATION = StepDuration(1.5, 0.5, 0.2)
 CLUSTER_TAG = "meshlab:cluster"
@@ -76,8 +75,6 @@ CREDENTIAL_ERROR_MESSAGES = {
 @contextmanager
 def translate_aws_errors(activity: str) -> Iterator[None]:
     """Convert an `AwsError` into a `StepFailed` with the appropriate reaction."""
-    from meshlab.live.aws.errors import AwsError, ErrorKind
-
     reactions: dict[ErrorKind, Reaction] = {
         ErrorKind.THROTTLED: "retry",
         ErrorKind.UNREACHABLE: "retry",
@@ -109,8 +106,6 @@ def build_resource_tags(cluster: str, part: str) -> dict[str, str]:
 
 def find_cluster_resources(context: OperationContext, kind: str) -> list[Any]:
     """Return the EC2 resources of one type that have the cluster tag. While planning, all steps share this query."""
-    from meshlab.live.aws.sweep import find_by_tag
-
     return find_by_tag(context.connections.aws, kind, {CLUSTER_TAG: context.cluster})
 
 
@@ -375,8 +370,6 @@ class AwsOperation(AwsStep):
             raise StepFailed(f"{self.step.title}: the run was stopped", "retry")
 
     def probe(self, context: OperationContext) -> Probe:
-        from meshlab.live.aws.errors import AwsError, ErrorKind
-
         with translate_aws_errors(self.step.title):
             try:
                 return self._probe_once(context)
@@ -439,8 +432,6 @@ class AwsOperation(AwsStep):
 
     def _remove_when_free(self, context: OperationContext) -> list[Any]:
         """Retry the deletion while the resource is in use: a load balancer's interfaces outlive it by minutes."""
-        from meshlab.live.aws.errors import AwsError, ErrorKind
-
         timeouts = context.target.timeouts
         reported = False
         deadline = time.monotonic() + timeouts.deletion
@@ -465,8 +456,6 @@ class AwsOperation(AwsStep):
         Under a tag-based IAM policy, deleting an already deleted resource is denied instead of "not found",
         because it has no tags. So a denial is retried once after the read lag.
         """
-        from meshlab.live.aws.errors import AwsError
-
         resources = self.find_all(context)
         self._require_owned(resources, context)
         try:
@@ -549,8 +538,6 @@ def _get_journaled_ids(context: OperationContext) -> set[str]:
 
 def ignore_not_found(call: Any) -> None:
     """Run `call`, ignoring the error that the resource does not exist."""
-    from meshlab.live.aws.errors import AwsError, ErrorKind
-
     try:
         call()
     except AwsError as error:

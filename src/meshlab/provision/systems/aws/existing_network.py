@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
+from meshlab.live.aws.objects import RouteTable, Subnet
+from meshlab.live.aws.session import AwsSession
+from meshlab.live.aws.sweep import find_by
 from meshlab.live.checks import CheckResult
 from meshlab.model import Site, Topology, Zone
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
@@ -20,10 +23,6 @@ from meshlab.provision.systems.aws.calls import (
 )
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
-
-if TYPE_CHECKING:
-    from meshlab.live.aws.objects import RouteTable, Subnet
-    from meshlab.live.aws.session import AwsSession
 
 CHECK_ID = "aws.network"
 Problem = tuple[str, str]
@@ -261,8 +260,6 @@ def _iter_routing_problems(
 def _iter_taken_addresses(
     context: OperationContext, required: RequiredSubnet, instance_ids: set[str]
 ) -> Iterator[Problem]:
-    from meshlab.live.aws.sweep import find_by
-
     for interface in find_by(context.connections.aws, "network-interface", subnet_id=required.id):
         tags = {tag["Key"]: tag["Value"] for tag in interface.get("TagSet", ())}
         attached_to = interface.get("Attachment", {}).get("InstanceId")

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, fields, replace
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
+from meshlab.live.aws.compute import is_protected, run_instance, set_termination_protection, terminate
+from meshlab.live.aws.session import AwsSession
+from meshlab.live.aws.sweep import find_by_tag, find_existing_ids
+from meshlab.live.aws.volumes import AttachedVolume, Volume, modify_volume, root_volume, select_root_volume
 from meshlab.model import Machine, Topology
 from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.declaration import Declaration, Disruption
@@ -47,10 +51,6 @@ from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.results import AwsResult
 
-if TYPE_CHECKING:
-    from meshlab.live.aws.session import AwsSession
-    from meshlab.live.aws.volumes import AttachedVolume, Volume
-
 CLUSTER_RUNS_STEP_ID = "talos/etcd-voters"
 """Once this step has completed, stopping an instance disrupts a cluster."""
 _STOPPED_STATES = ("stopping", "stopped")
@@ -72,8 +72,6 @@ def find_live_instances(context: OperationContext) -> dict[str, str]:
 
 def find_terminated_instances(context: OperationContext, ids: Collection[str]) -> set[str]:
     """Return those `ids` that ever belonged to the cluster and no longer exist. Raise `StepFailed` on AWS errors."""
-    from meshlab.live.aws.sweep import find_existing_ids
-
     owned_ids = get_recorded_ids(context).intersection(ids)
     if not owned_ids:
         return set()
@@ -204,8 +202,6 @@ class Ec2Instance(AwsOperation):
         )
 
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
-        from meshlab.live.aws.compute import is_protected
-
         if resource.state in _STOPPED_STATES:
             yield FieldDiff("state", resource.state, "running")
         desired = replace(self, keeps_type=False) if resource.state in _STOPPED_STATES else self
@@ -282,8 +278,6 @@ class Ec2Instance(AwsOperation):
 
     def _find_root_volume(self, resource: Any, context: OperationContext) -> AttachedVolume | None:
         """Return the root volume's id and settings; None if there is none yet, or an older plan does not specify it."""
-        from meshlab.live.aws.volumes import root_volume, select_root_volume
-
         if self.volume is None:
             return None
         return select_root_volume(find_cluster_resources(context, "volume"), resource.id) or root_volume(
@@ -291,8 +285,6 @@ class Ec2Instance(AwsOperation):
         )
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
-        from meshlab.live.aws.compute import run_instance
-
         resource = self.find(context)
         if resource is not None:
             self._update_instance(resource, context, aws)
@@ -326,8 +318,6 @@ class Ec2Instance(AwsOperation):
 
     def _update_instance(self, resource: Any, context: OperationContext, aws: AwsSession) -> None:
         """Update the volume, then the instance type (which requires a stop), and start the instance."""
-        from meshlab.live.aws.compute import set_termination_protection
-
         set_termination_protection(aws, resource.id, True)
         if _has_detailed_monitoring(resource) != self.detailed_monitoring:
             call = "monitor_instances" if self.detailed_monitoring else "unmonitor_instances"
@@ -343,7 +333,6 @@ class Ec2Instance(AwsOperation):
         self._start_with_type(resource, context, aws)
 
     def _update_volume(self, resource: Any, context: OperationContext, desired: Volume) -> None:
-        from meshlab.live.aws.volumes import modify_volume
 
         def check_modified() -> Probe:
             with translate_aws_errors(self.step.title):
@@ -375,14 +364,10 @@ class Ec2Instance(AwsOperation):
         start(aws, resource.id)
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
-        from meshlab.live.aws.compute import set_termination_protection, terminate
-
         set_termination_protection(aws, resource.id, False)
         terminate(aws, resource.id)
 
     def undo(self, context: OperationContext) -> Result:
-        from meshlab.live.aws.sweep import find_by_tag
-
         result = super().undo(context)
         tags = {CLUSTER_TAG: context.cluster, PART_TAG: self.part}
 

@@ -6,6 +6,16 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from meshlab.live.aws.compute import (
+    ROOT_DEVICE,
+    LaunchSpec,
+    build_launch_tags,
+    create_launch_template,
+    delete_launch_template,
+    get_template_data,
+    renew_launch_template,
+)
+from meshlab.live.aws.session import AwsSession
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.aws.access.keys import DISK_KEY_STEP_ID
@@ -25,8 +35,6 @@ from meshlab.provision.systems.outcome import Result
 from meshlab.provision.systems.results import AccountResult, AwsResult
 
 if TYPE_CHECKING:
-    from meshlab.live.aws.compute import LaunchSpec
-    from meshlab.live.aws.session import AwsSession
     from meshlab.provision.plan.step import Step
 
 TEMPLATE_STEP_ID = "aws/launch-template"
@@ -92,8 +100,6 @@ class LaunchTemplate(AwsOperation):
 
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
         """Compare the template's fields. A missing AMI or security group is reported by its own step."""
-        from meshlab.live.aws.compute import get_template_data
-
         image = context.get_result("aws/preflight").read_as(AccountResult).image or ""
         group = context.get_result("aws/security-group").resource_id
         key = (
@@ -111,8 +117,6 @@ class LaunchTemplate(AwsOperation):
         )
 
     def _build_launch_spec(self, image: str, group: str, key: str | None) -> LaunchSpec:
-        from meshlab.live.aws.compute import LaunchSpec
-
         return LaunchSpec(
             image=image,
             instance_type=self.instance_type,
@@ -125,8 +129,6 @@ class LaunchTemplate(AwsOperation):
         )
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
-        from meshlab.live.aws.compute import create_launch_template, renew_launch_template
-
         image = context.require_result("aws/preflight").read_as(AccountResult).image or ""
         group = context.require_result("aws/security-group").resource_id
         spec = self._build_launch_spec(image, group, get_disk_key_arn(self.step, context))
@@ -138,14 +140,10 @@ class LaunchTemplate(AwsOperation):
         return Result(resource_id=resource.id, details={"version": version})
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
-        from meshlab.live.aws.compute import delete_launch_template
-
         delete_launch_template(aws, resource.id)
 
     def add_terraform_blocks(self, config: TerraformConfig) -> None:
         """Only meshlab uses the exported template, to replace a lost instance from its default version."""
-        from meshlab.live.aws.compute import ROOT_DEVICE, build_launch_tags
-
         tags = self.build_exported_tags(config)
         template = {
             "name": tags["Name"],

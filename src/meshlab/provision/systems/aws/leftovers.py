@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass
 
+from meshlab.live.aws import keys
+from meshlab.live.aws.sweep import find_existing_ids, find_leftovers
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.aws.addresses import find_cluster_zones
 from meshlab.provision.systems.aws.calls import (
@@ -56,9 +58,6 @@ class CheckNoLeftovers(AwsWaitOperation):
     remains: tuple[str, ...] = ()
 
     def check(self, context: OperationContext) -> Probe:
-        from meshlab.live.aws import keys
-        from meshlab.live.aws.sweep import find_existing_ids, find_leftovers
-
         aws = context.connections.aws
         name = context.cluster
         rows = context.journal.records() if context.journal else []

@@ -4,8 +4,26 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from meshlab.live.aws.network import (
+    associate_route_table,
+    attach_internet_gateway,
+    create_internet_gateway,
+    create_route,
+    create_route_table,
+    create_subnet,
+    create_vpc,
+    delete_internet_gateway,
+    delete_route_table,
+    delete_subnet,
+    delete_vpc,
+    detach_internet_gateway,
+    disassociate_route_table,
+    enable_vpc_dns,
+    set_public_addresses,
+)
+from meshlab.live.aws.session import AwsSession
 from meshlab.model import Topology
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.settings import setting
@@ -22,9 +40,6 @@ from meshlab.provision.systems.aws.existing_network import ExistingSubnet, Exist
 from meshlab.provision.systems.aws.terraform import TerraformConfig, refer_to, to_resource_name
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
-
-if TYPE_CHECKING:
-    from meshlab.live.aws.session import AwsSession
 
 
 def _refuse_leaving(existing_id: str) -> StepFailed:
@@ -78,15 +93,11 @@ class VpcOperation(AwsOperation):
             return bool(find_cluster_resources(context, "security-group"))
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
-        from meshlab.live.aws.network import create_vpc
-
         return self.describe(
             self.keep_unless_fenced(create_vpc(aws, self.cidr, self.build_tags(context)), context)
         )
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
-        from meshlab.live.aws.network import delete_vpc
-
         delete_vpc(aws, resource.id)
 
     def add_terraform_blocks(self, config: TerraformConfig) -> None:
@@ -128,8 +139,6 @@ class VpcDns(AwsOperation):
         return Found(Result(details={"vpc": vpc}), tuple(disabled))
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
-        from meshlab.live.aws.network import enable_vpc_dns
-
         vpc = context.require_result("aws/vpc").resource_id
         enable_vpc_dns(aws, vpc)
         return Result(details={"vpc": vpc})
@@ -181,8 +190,6 @@ class SubnetOperation(AwsOperation):
         return (FieldDiff("auto-assign public IP", earlier.assigns_public_ips, self.assigns_public_ips),)
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
-        from meshlab.live.aws.network import create_subnet, set_public_addresses
-
         resource = self.find(context)
         if resource is None:
             vpc = context.require_result("aws/vpc").resource_id
@@ -191,8 +198,6 @@ class SubnetOperation(AwsOperation):
         return self.describe(resource)
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
-        from meshlab.live.aws.network import delete_subnet
-
         delete_subnet(aws, resource.id)
 
     def add_terraform_blocks(self, config: TerraformConfig) -> None:
@@ -226,8 +231,6 @@ class InternetGatewayOperation(AwsOperation):
             yield FieldDiff("attached VPC", resource.vpc or None, vpc)
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
-        from meshlab.live.aws.network import attach_internet_gateway, create_internet_gateway
-
         resource = self.find(context) or self.keep_unless_fenced(
             create_internet_gateway(aws, self.build_tags(context)), context
         )
@@ -236,8 +239,6 @@ class InternetGatewayOperation(AwsOperation):
         return self.describe(resource)
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
-        from meshlab.live.aws.network import delete_internet_gateway, detach_internet_gateway
-
         if resource.vpc:
             ignore_not_found(lambda: detach_internet_gateway(aws, resource.id, resource.vpc))
         delete_internet_gateway(aws, resource.id)
@@ -285,8 +286,6 @@ class RouteTableOperation(AwsOperation):
         return set(filter(None, map(context.find_resource_id, self.subnet_steps)))
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
-        from meshlab.live.aws.network import associate_route_table, create_route, create_route_table
-
         resource = self.find(context)
         if resource is None:
             vpc = context.require_result("aws/vpc").resource_id
@@ -298,8 +297,6 @@ class RouteTableOperation(AwsOperation):
         return self.describe(resource)
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
-        from meshlab.live.aws.network import delete_route_table, disassociate_route_table
-
         for association, _ in resource.associations:
             ignore_not_found(lambda association=association: disassociate_route_table(aws, association))
         delete_route_table(aws, resource.id)

@@ -8,9 +8,14 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from itertools import filterfalse, product
-from typing import TYPE_CHECKING, NamedTuple, Self
+from typing import NamedTuple, Self
 
+from meshlab.live.aws import compute, network, policy_simulator
+from meshlab.live.aws.compute import TALOS_AMI_OWNER_ID, LaunchSpec
 from meshlab.live.aws.errors import AwsError, ErrorKind
+from meshlab.live.aws.objects import Image
+from meshlab.live.aws.session import AwsSession, CallerIdentity
+from meshlab.live.aws.sweep import find_by
 from meshlab.live.checks import CheckResult
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.settings import setting
@@ -40,10 +45,6 @@ from meshlab.provision.systems.aws.terraform import (
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Found, Probe, StepFailed
 from meshlab.provision.systems.results import AccountResult
-
-if TYPE_CHECKING:
-    from meshlab.live.aws.objects import Image
-    from meshlab.live.aws.session import AwsSession, CallerIdentity
 
 
 class _Quota(NamedTuple):
@@ -183,8 +184,6 @@ class AwsPreflight(AwsWaitOperation):
 
     def add_terraform_blocks(self, config: TerraformConfig) -> None:
         """Add the provider, the query for the AMI that this step would resolve, and its check of the zone ids."""
-        from meshlab.live.aws.compute import TALOS_AMI_OWNER_ID
-
         provider = {"source": "hashicorp/aws", "version": "~> 6.0"}
         config.set_section("terraform", {"required_providers": {"aws": provider}})
         config.set_section("provider", {"aws": {"region": config.region}})
@@ -229,8 +228,6 @@ class _AccountChecks:
 
     @cached_property
     def ami(self) -> Image:
-        from meshlab.live.aws import compute
-
         architecture = compute.get_architecture(self.aws, self.needs.instance_type)
         return compute.find_talos_image(self.aws, self.needs.talos_version, architecture)
 
@@ -278,8 +275,6 @@ class _AccountChecks:
 
         A zone that already holds our subnet may have another id: the first release did not compare zone ids.
         """
-        from meshlab.live.aws import compute, network
-
         types = dict.fromkeys(self.instance_types)
         placements = self.needs.placements or list(product(types, self.needs.zone_ids))
         problems = {}  # The fix for each problem.
@@ -315,8 +310,6 @@ class _AccountChecks:
         return CheckResult("aws.zones", "pass", f"{', '.join(types)} in {', '.join(self.needs.zone_ids)}")
 
     def check_image(self) -> CheckResult:
-        from meshlab.live.aws import compute
-
         types = sorted(set(self.instance_types))
         try:
             if len(types) > 1 and len({compute.get_architecture(self.aws, kind) for kind in types}) > 1:
@@ -331,8 +324,6 @@ class _AccountChecks:
 
     def check_storage(self) -> CheckResult:
         """A plan creates only the system volume, so data disks must come with the instance type."""
-        from meshlab.live.aws import compute
-
         problems = []
         for requirement in self.needs.instance_store:
             instance_type = requirement.instance_type
@@ -353,8 +344,6 @@ class _AccountChecks:
         return CheckResult("aws.storage", "pass", detail)
 
     def check_vcpu_quota(self) -> CheckResult:
-        from meshlab.live.aws import compute
-
         if not self.needs_launch:
             return self._check_quota("vcpus", needed=0, used=0)
         if kind := next(filterfalse(compute.is_standard_instance_type, self.instance_types), None):
@@ -364,8 +353,6 @@ class _AccountChecks:
         return self._check_quota("vcpus", self.needs.cores, used)
 
     def check_resource_quota(self, quota: str, kind: str, required_count: int) -> CheckResult:
-        from meshlab.live.aws.sweep import find_by
-
         if not required_count or len(find_cluster_resources(self.context, kind)) >= required_count:
             return self._check_quota(quota, needed=0, used=0)
         # Both counts come from one listing: a second one could be staler and count our resources twice.
@@ -384,8 +371,6 @@ class _AccountChecks:
         return self._check_quota("rules", needed=max(counts), used=0)
 
     def _check_quota(self, name: str, needed: float, used: float) -> CheckResult:
-        from meshlab.live.aws import compute, policy_simulator
-
         check = f"aws.quota.{name}"
         service, code, label = _QUOTAS[name]
         if needed <= 0:
@@ -405,8 +390,6 @@ class _AccountChecks:
 
     def check_plan_permissions(self, template: LaunchTemplate) -> CheckResult:
         """Check the plan's permissions; a launch is dry-run with the `template` step's settings."""
-        from meshlab.live.aws.compute import LaunchSpec
-
         cluster = self.context.cluster
         needs = self.needs
         existing_ids = needs.network.ids if needs.network else []
@@ -428,14 +411,8 @@ class _AccountChecks:
 
 def has_completed(context: OperationContext, step: str) -> bool:
     """Whether a step has completed since the cluster was last destroyed."""
-    journal = context.journal
-    if journal is None:
-        return False
-    generation = journal.read_generation()
-    return any(
-        record.life == generation and record.kind in COMPLETION_KINDS and record.step == step
-        for record in journal.records()
-    )
+    history = context.journal.read_step_history(step) if context.journal is not None else []
+    return any(record.kind in COMPLETION_KINDS for record in history)
 
 
 OPERATIONS = (AwsPreflight,)

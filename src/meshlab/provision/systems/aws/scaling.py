@@ -10,10 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.live.aws import scaling
 from meshlab.live.aws.errors import AwsError, ErrorKind
+from meshlab.live.aws.objects import Instance
+from meshlab.live.aws.session import AwsSession
+from meshlab.live.aws.sweep import find_existing_ids
 from meshlab.model import MachineGroup, Topology
 from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import PlanBuilder
@@ -39,10 +42,6 @@ from meshlab.provision.systems.aws.terraform import TerraformConfig, refer_to, t
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import require_owned
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-
-if TYPE_CHECKING:
-    from meshlab.live.aws.objects import Instance
-    from meshlab.live.aws.session import AwsSession
 
 
 def list_grouped_machines(topology: Topology) -> list[str]:
@@ -258,8 +257,6 @@ class AutoScalingGroup(AwsOperation):
             raise
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
-        from meshlab.live.aws.sweep import find_existing_ids
-
         if not resource.deleting:
             scaling.suspend(aws, resource.id)
             self._reject_unknown_members(context, resource.members)
@@ -300,8 +297,6 @@ class AutoScalingGroup(AwsOperation):
 
     def _reject_unknown_members(self, context: OperationContext, members: Collection[str]) -> None:
         """Detaching an instance that meshlab did not launch would leave it running and billed."""
-        from meshlab.live.aws.sweep import find_existing_ids
-
         launched_ids = {
             instance.id
             for instance in find_cluster_resources(context, "instance")

@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from ipaddress import ip_network
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from meshlab.live.aws import network
+from meshlab.live.aws.network import delete_security_group, sanitize_description
 from meshlab.live.aws.objects import GroupRule
+from meshlab.live.aws.session import AwsSession
 from meshlab.model import Topology
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.settings import setting
@@ -17,9 +20,6 @@ from meshlab.provision.systems.aws.firewall import ALLOW_ALL_EGRESS, PeerRule, S
 from meshlab.provision.systems.aws.terraform import Attributes, TerraformConfig, refer_to
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Result
-
-if TYPE_CHECKING:
-    from meshlab.live.aws.session import AwsSession
 
 SECURITY_GROUP_STEP_ID = "aws/security-group"
 EXPORTED_GROUP_ID = refer_to("aws_security_group", "control-plane")
@@ -62,8 +62,6 @@ class SecurityGroupOperation(AwsOperation):
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         """Add new rules before revoking old ones, so that traffic allowed by both is never interrupted."""
-        from meshlab.live.aws import network
-
         resource = self.find(context)
         tags = self.build_tags(context)
         if resource is None:
@@ -85,8 +83,6 @@ class SecurityGroupOperation(AwsOperation):
         return Result(resource_id=group)
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
-        from meshlab.live.aws.network import delete_security_group
-
         delete_security_group(aws, resource.id)
 
     def add_terraform_blocks(self, config: TerraformConfig) -> None:
@@ -150,8 +146,6 @@ def _build_rule_blocks(direction: str, rules: Iterable[SecurityRule]) -> dict[st
 
 
 def _build_rule_block(rule: SecurityRule, peer: str) -> Attributes:
-    from meshlab.live.aws.network import sanitize_description
-
     block: Attributes = {"security_group_id": EXPORTED_GROUP_ID, "ip_protocol": rule.protocol}
     if rule != ALLOW_ALL_EGRESS:
         block |= {"from_port": rule.first_port, "to_port": rule.last_port}

@@ -6,6 +6,8 @@ its claim if the check cannot run.
 
 from collections.abc import Iterator
 
+from meshlab.live.aws.scaling import GROUP_TAG, find_groups_by_tag
+from meshlab.live.aws.sweep import find_by_tag
 from meshlab.provision.systems.aws.calls import CLUSTER_TAG, translate_aws_errors
 from meshlab.provision.systems.aws.firewall import PRIVATE_API_PORTS, PeerRule, flatten_rules
 from meshlab.provision.systems.context import OperationContext
@@ -18,8 +20,6 @@ def check_public_ports(
     context: OperationContext, subject: VerificationSubject
 ) -> Iterator[VerificationResult]:
     """Ports 6443 and 50000 are closed to the internet, and UDP 51820 is open."""
-    from meshlab.live.aws.sweep import find_by_tag
-
     # The expectation is the list of EC2 machines. Without any, there is nothing to check.
     if not subject.expectations["aws"]:
         return
@@ -52,9 +52,6 @@ def _opens_tcp_port(rule: PeerRule, port: int) -> bool:
 
 def check_instances(context: OperationContext, subject: VerificationSubject) -> Iterator[VerificationResult]:
     """Machines on AWS are in their specified zones and in no active Auto Scaling group, with encrypted disks."""
-    from meshlab.live.aws.scaling import GROUP_TAG, find_groups_by_tag
-    from meshlab.live.aws.sweep import find_by_tag
-
     if not subject.expectations["aws"]:
         return
     aws = context.connections.aws

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.base.parsing.coercion import dig
 from meshlab.live.chains import get_chain_role
+from meshlab.live.kubernetes import KubernetesApi
 from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.platform.chain_service import EXTERNAL_SUFFIX, list_apis
 from meshlab.provision.manifests.endpoints import SOURCES_ANNOTATION
 from meshlab.provision.systems.permissions import allow_kubernetes
-
-if TYPE_CHECKING:
-    from meshlab.live.kubernetes import KubernetesApi
 
 Object = Mapping[str, Any]
 Address = dict[str, Any]

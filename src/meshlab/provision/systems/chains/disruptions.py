@@ -51,7 +51,6 @@ from meshlab.provision.systems.kubernetes.statefulset_rollout import diff_pod_im
 from meshlab.provision.systems.kubernetes.waits import get_pod_phase
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes, allow_manifest
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 
 GUARD_PERMISSIONS = READ_PERMISSIONS | PROXY_PERMISSIONS | allow_kubernetes("list", "nodes")
 
@@ -151,7 +150,7 @@ def _wait(
         with translate_kubernetes_errors(operation.step.title):
             return check()
 
-    return operation.wait_until(context, lambda: tolerate_transient_errors(check_once), timeout_s)
+    return operation.poll(context, check_once, timeout_s)
 
 
 def _find_ready_node(context: OperationContext, machine: str) -> Mapping[str, Any] | None:

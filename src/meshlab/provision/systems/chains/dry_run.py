@@ -7,8 +7,9 @@ because most admission policies evaluate only its pod. So that pod is submitted 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from meshlab.live.kubernetes import KubernetesApi, KubernetesError
 from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.platform.chain_names import get_pod_name
 from meshlab.provision.plan.step import Step
@@ -17,9 +18,6 @@ from meshlab.provision.systems.kubernetes.calls import is_transient_status, tran
 from meshlab.provision.systems.kubernetes.objects import APPLY_VERBS
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes, allow_manifest
-
-if TYPE_CHECKING:
-    from meshlab.live.kubernetes import KubernetesApi
 
 Manifest = Mapping[str, Any]
 
@@ -42,8 +40,6 @@ def require_accepted(
     stateful_set
         The replica's live StatefulSet. One among the `manifests` replaces it.
     """
-    from meshlab.live.kubernetes import KubernetesError
-
     api = context.connections.kubernetes
     subject = ""
     with translate_kubernetes_errors(step.title):
@@ -70,8 +66,6 @@ def require_accepted(
 
 
 def _submit_pod(api: KubernetesApi, pod: Manifest) -> None:
-    from meshlab.live.kubernetes import KubernetesError
-
     try:
         api.request("POST", api.path("v1", "Pod", NAMESPACE), query={"dryRun": "All"}, body=dict(pod))
     except KubernetesError as error:

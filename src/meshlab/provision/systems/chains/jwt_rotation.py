@@ -17,7 +17,6 @@ from meshlab.provision.systems.kubernetes.objects import declare_replica
 from meshlab.provision.systems.kubernetes.secrets import FORMER_JWTS, JWT, fingerprint
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 
 
 def fingerprint_jwt(store: SecretStore) -> str:
@@ -30,14 +29,12 @@ class RotateJwt(Operation):
     """Replace the stored secret if it still has the former fingerprint."""
 
     name = "chains.new-jwt"
+    always_erases = ("the current Engine API JWT secret",)
     repeatable = True
     systems = ("kubernetes",)
     destroys = Destroys.KEYS
 
     former_fingerprint: str = setting(key="former")
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), erases=("the current Engine API JWT secret",))
 
     def probe(self, context: OperationContext) -> Probe:
         return Absent() if fingerprint_jwt(context.secret_store) == self.former_fingerprint else Found()
@@ -86,10 +83,7 @@ class RestartChainPod(Operation):
             wait_for_spares(self, context)
         with translate_kubernetes_errors(self.step.title):
             context.connections.kubernetes.delete("v1", "Pod", self.pod, NAMESPACE)
-        timeout_s = context.target.timeouts.pods_running
-        return context.wait_until(
-            lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s, self.step.title
-        )
+        return self.wait_for_probe(context, context.target.timeouts.pods_running)
 
 
 def get_pod_uid(context: OperationContext, pod: str) -> str:

@@ -25,7 +25,7 @@ from meshlab.provision.systems.kubernetes.waits import get_pod_phase, list_pod_m
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission
 from meshlab.provision.systems.results import ReadinessResult
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+from meshlab.provision.systems.retries import tolerate_transient_errors
 
 _PROGRESS_INTERVAL_POLLS = 12
 """Each progress message is a journal row, so a wait of weeks reports only once a minute."""

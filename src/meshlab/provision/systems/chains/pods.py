@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.base.parsing.coercion import dig
+from meshlab.live.kubernetes import KubernetesApi
 from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.provision.systems.kubernetes.calls import is_condition_true
 from meshlab.provision.systems.kubernetes.waits import describe_scheduling_failure, get_pod_phase
 from meshlab.provision.systems.permissions import allow_kubernetes
-
-if TYPE_CHECKING:
-    from meshlab.live.kubernetes import KubernetesApi
 
 POD_STATUS_PERMISSIONS = frozenset(
     allow_kubernetes("list", "pods", NAMESPACE) | allow_kubernetes("list", "nodes")

@@ -11,12 +11,13 @@ import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.base.parsing.coercion import dig
 from meshlab.base.units import parse_kubernetes_quantity
 from meshlab.importers.snapshot import Snapshot
 from meshlab.live.chains import get_chain_role, get_pinned_machine
+from meshlab.live.kubernetes import KubernetesApi
 from meshlab.model import Workload
 from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.hardware.volume_layout import DATA_VOLUME
@@ -38,9 +39,6 @@ from meshlab.provision.state.ownership import OWNER_ANNOTATION
 from meshlab.provision.systems.chains.pods import get_pinned_hosts, is_serving
 from meshlab.provision.systems.kubernetes.statefulset_rollout import diff_pod_images, is_up_to_date
 from meshlab.provision.systems.permissions import allow_kubernetes
-
-if TYPE_CHECKING:
-    from meshlab.live.kubernetes import KubernetesApi
 
 Object = Mapping[str, Any]
 EARLIER_LIMITS_ANNOTATION = "meshlab/earlier-limits"

@@ -5,17 +5,14 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
 
 from meshlab.base.units import humanize_duration
 from meshlab.live.chains import ChainHead, read_head
 from meshlab.live.initial_data import ArchiveDownload
+from meshlab.live.kubernetes import KubernetesApi
 from meshlab.model.chains.states import Reading, ReplicaState, derive_states
 from meshlab.model.platform.chain_service import get_max_head_age_s
 from meshlab.model.profiles import CHAINS
-
-if TYPE_CHECKING:
-    from meshlab.live.kubernetes import KubernetesApi
 
 SAMPLE_INTERVAL_S = 5.0
 

@@ -7,6 +7,7 @@ the step runs, because the same run may issue or renew the certificate.
 from dataclasses import dataclass, replace
 from typing import Any
 
+from meshlab.live.talos.pki import expiry
 from meshlab.model.alerts import build_certificate_group
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.systems.context import OperationContext
@@ -27,8 +28,6 @@ class ApplyAlertRules(ApplyManifest):
     destroys = Destroys.NOTHING
 
     def get_manifest(self, context: OperationContext) -> dict[str, Any]:
-        from meshlab.live.talos.pki import expiry
-
         manifest = super().get_manifest(context)
         certificate = _find_certificate(context)
         if not certificate:

@@ -4,10 +4,10 @@ A pod reads the CA only at startup, so it rejects an API server certificate that
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
-from meshlab.provision.plan.declaration import Declaration
+from meshlab.live.talos.pki import compute_fingerprints
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.state.connections import TALOS_SECRETS
@@ -17,7 +17,7 @@ from meshlab.provision.systems.kubernetes.calls import is_rolled_out, translate_
 from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOperation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes, get_resource_name
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+from meshlab.provision.systems.retries import tolerate_transient_errors
 
 NAMESPACE = "kube-system"
 _KINDS = ("DaemonSet", "Deployment")
@@ -33,12 +33,10 @@ class RestartSystemPods(PodWatchingOperation):
     """
 
     name = "kubernetes.system-pods"
+    always_restarts = ("the system pods",)
     repeatable = True
     systems = ("kubernetes",)
     destroys = Destroys.POD_SCRATCH
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), restarts=("the system pods",))
 
     def permissions(self) -> set[Permission]:
         configmap_permissions = allow_kubernetes("get", "configmaps", NAMESPACE, "kube-root-ca.crt")
@@ -51,8 +49,6 @@ class RestartSystemPods(PodWatchingOperation):
         return _CA_ANNOTATION in (pod["metadata"].get("annotations") or {})
 
     def _get_ca_fingerprint(self, context: OperationContext) -> str:
-        from meshlab.live.talos.pki import compute_fingerprints
-
         if TALOS_SECRETS not in context.secret_store:
             return max(read_published_ca_fingerprints(context, self.step.title))
         (fingerprint,) = compute_fingerprints(context.connections.talos_secrets.kubernetes.certificate)
@@ -89,9 +85,7 @@ class RestartSystemPods(PodWatchingOperation):
                 change = {"spec": {"template": {"metadata": {"annotations": {_CA_ANNOTATION: fingerprint}}}}}
                 with translate_kubernetes_errors(self.step.title):
                     context.connections.kubernetes.merge(workload, change)
-        return self.wait_until(
-            context, lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s
-        )
+        return self.wait_for_probe(context, timeout_s)
 
     def _check_ca_published(self, context: OperationContext) -> Probe:
         """Check that kube-root-ca.crt contains the current CA. The controllers are the last to pick it up."""
@@ -120,8 +114,6 @@ class WaitForOldCaRemoval(WaitOperation):
 
 def read_published_ca_fingerprints(context: OperationContext, action: str) -> set[str]:
     """Return the fingerprints of the CAs that a newly started pod would trust."""
-    from meshlab.live.talos.pki import compute_fingerprints
-
     with translate_kubernetes_errors(action):
         configmap = context.connections.kubernetes.get("v1", "ConfigMap", "kube-root-ca.crt", NAMESPACE)
     return set(compute_fingerprints(str(configmap["data"]["ca.crt"])))

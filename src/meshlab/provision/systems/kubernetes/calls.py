@@ -4,14 +4,13 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
+from meshlab.live.kubernetes import KubernetesError
 from meshlab.provision.systems.outcome import Reaction, StepFailed
 
 
 @contextmanager
 def translate_kubernetes_errors(action: str) -> Iterator[None]:
     """Convert a `KubernetesError` to `StepFailed`. Transient errors are retried, since apply is idempotent."""
-    from meshlab.live.kubernetes import KubernetesError
-
     try:
         yield
     except KubernetesError as error:

@@ -7,6 +7,7 @@ from typing import Any
 
 from meshlab.importers.snapshot import Record, Snapshot
 from meshlab.importers.snapshot.records import Key
+from meshlab.live.kubernetes import KubernetesError
 from meshlab.provision.plan.declaration import Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.traits import Trait
@@ -21,7 +22,6 @@ from meshlab.provision.systems.kubernetes.reading import (
 )
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import DATA_READ_PERMISSIONS, Permission, allow_kubernetes
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 
 _STATELESS_CONTROLLERS = ("ReplicaSet", "ReplicationController", "Job")
 
@@ -180,11 +180,7 @@ class DrainNode(_NodeOperation):
                 return Absent(f"terminating: {', '.join(pod.name for pod in remaining_pods)}")
             return Found()
 
-        return context.wait_until(
-            lambda: tolerate_transient_errors(evict_remaining),
-            context.target.timeouts.pods_running,
-            self.step.title,
-        )
+        return self.poll(context, evict_remaining, context.target.timeouts.pods_running)
 
     def _list_evictable_pods(self, context: OperationContext, node: str) -> list[Record]:
         return [
@@ -257,8 +253,6 @@ class NodeObject(Operation):
 
 def _try_evict(api: Any, namespace: str, pod: str) -> bool:
     """Request a pod's eviction. Return False if a disruption budget blocks it."""
-    from meshlab.live.kubernetes import KubernetesError
-
     try:
         api.evict(namespace, pod)
     except KubernetesError as error:

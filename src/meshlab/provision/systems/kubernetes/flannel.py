@@ -8,14 +8,15 @@ Source: siderolabs/talos v1.14.9, ``controllers/k8s/manifest.go`` and ``manifest
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
+from meshlab.live.kubernetes import KubernetesError
+from meshlab.live.talos.resources import MANIFEST
 from meshlab.model import MeshlabError
 from meshlab.model.components.settings import FLANNEL_SOURCE_PORTS_FLAG
 from meshlab.model.firewall.rules import has_peers_behind_flannel
 from meshlab.provision.plan.builder import PlanBuilder
-from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.field_diff import FieldDiff
@@ -29,7 +30,6 @@ from meshlab.provision.systems.kubernetes.pod_failures import SYSTEM_NAMESPACE, 
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.talos.calls import translate_talos_errors
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 from meshlab.provision.systems.talos.manifest_sync import FLANNEL_STEP, POLICIES_REASON, format_sync_command
 
 POLICY_CONTAINER = "kube-network-policies"
@@ -61,6 +61,7 @@ class SyncFlannel(PodWatchingOperation):
     """
 
     name = "kubernetes.flannel"
+    always_restarts = (_DAEMON_SET,)
     repeatable = True
     systems = ("kubernetes", "talos")
     changed_systems = ("kubernetes",)
@@ -69,9 +70,6 @@ class SyncFlannel(PodWatchingOperation):
     address: str
     features: list[str]
     command: str
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), restarts=(_DAEMON_SET,))
 
     def permissions(self) -> set[Permission]:
         """Leave out the writes. The right to change flannel's role is the right to do anything in the cluster."""
@@ -97,19 +95,13 @@ class SyncFlannel(PodWatchingOperation):
             self._apply(context, item)
         with translate_kubernetes_errors(self.step.title):
             node_count = len(context.connections.kubernetes.list("v1", "Node"))
-        return self.wait_until(
-            context,
-            lambda: tolerate_transient_errors(lambda: self.probe(context)),
-            timeout_s + node_count * _NODE_DURATION_S,
-        )
+        return self.wait_for_probe(context, timeout_s + node_count * _NODE_DURATION_S)
 
     def _list_missing(self, daemon_set: Mapping[str, Any]) -> list[str]:
         return sorted(set(self.features) - list_features(daemon_set))
 
     def _read_rendered(self, context: OperationContext) -> Probe:
         """Return flannel's objects once Talos has rendered them from the new config."""
-        from meshlab.live.talos.resources import MANIFEST
-
         with translate_talos_errors(self.step.title), context.connections.talos(self.address) as client:
             objects: list[Object] = client.get(MANIFEST, _MANIFEST_ID).data
         daemon_set = _find_daemon_set(objects)
@@ -118,8 +110,6 @@ class SyncFlannel(PodWatchingOperation):
         return Found.with_details(objects=objects)
 
     def _apply(self, context: OperationContext, item: Object) -> None:
-        from meshlab.live.kubernetes import KubernetesError
-
         api = context.connections.kubernetes
         with translate_kubernetes_errors(self.step.title):
             try:

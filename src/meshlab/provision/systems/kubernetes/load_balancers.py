@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from typing import Any
 
+from meshlab.live.kubernetes import KubernetesError
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
@@ -52,7 +53,6 @@ class LoadBalancerServices(Operation):
 
     @staticmethod
     def _list_services(context: OperationContext) -> list[dict[str, Any]]:
-        from meshlab.live.kubernetes import KubernetesError
         from meshlab.provision.state.connections import KUBECONFIG
 
         if KUBECONFIG not in context.secret_store:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from meshlab.base.messages.sanitize import join_truncated
+from meshlab.live.kubernetes import KubernetesApi
 from meshlab.model import LiveError
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.state.ownership import LiveResource
@@ -15,9 +15,6 @@ from meshlab.provision.systems.kubernetes.objects import ApplyManifest, refer_to
 from meshlab.provision.systems.kubernetes.ownership import find_existing_object
 from meshlab.provision.systems.outcome import Result
 from meshlab.provision.systems.results import NamespaceResult
-
-if TYPE_CHECKING:
-    from meshlab.live.kubernetes import KubernetesApi
 
 _GENERATED_KINDS = ("Event", "Endpoints")
 _GENERATED_OBJECTS = ("ServiceAccount default", "ConfigMap kube-root-ca.crt")

@@ -42,7 +42,6 @@ from meshlab.provision.systems.permissions import (
     allow_manifest,
     get_resource_name,
 )
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 
 _NOT_OBSERVED_MESSAGE = "the controller has not observed the latest generation yet"
 APPLY_VERBS = "get patch create"
@@ -225,11 +224,7 @@ class ApplyManifest(Operation):
                     api.delete("v1", "Pod", pod, namespace)
             return Found()
 
-        context.wait_until(
-            lambda: tolerate_transient_errors(delete_stuck_pods),
-            context.target.timeouts.pods_running,
-            self.step.title,
-        )
+        self.poll(context, delete_stuck_pods, context.target.timeouts.pods_running)
 
     def undo(self, context: OperationContext) -> Result:
         desired = self.get_manifest(context)

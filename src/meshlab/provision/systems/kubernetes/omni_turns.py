@@ -16,7 +16,6 @@ from meshlab.provision.systems.omni.calls import connect_to_omni
 from meshlab.provision.systems.omni.upgrading import FollowsUpgrade, list_nodes
 from meshlab.provision.systems.outcome import Absent, Probe, Result
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 
 
 @dataclass(kw_only=True)
@@ -63,10 +62,7 @@ class UpgradeWorker(FollowsUpgrade):
                 locks.unlock(omni, node)
         if self._is_talos:
             return self.wait_for_upgrade(context)
-        timeout_s = context.target.timeouts.machine_running
-        return self.wait_until(
-            context, lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s
-        )
+        return self.wait_for_probe(context, context.target.timeouts.machine_running)
 
 
 OPERATIONS = (UpgradeWorker,)

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from meshlab.live.kubernetes import KubernetesApi
 from meshlab.model import LiveError
 from meshlab.model.chains.replicas import NAMESPACE as CHAINS_NAMESPACE
 from meshlab.provision.manifests.vault import NAMESPACE as VAULT_NAMESPACE
@@ -15,9 +16,6 @@ from meshlab.provision.state.ownership import OWNER_ANNOTATION, LiveResource
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.outcome import StepFailed
-
-if TYPE_CHECKING:
-    from meshlab.live.kubernetes import KubernetesApi
 
 
 def find_existing_object(

@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
+from meshlab.live.kubernetes import KubernetesError
 from meshlab.model.components.settings import VXLAN_OVERHEAD_BYTES
 from meshlab.provision.manifests import probe
 from meshlab.provision.plan.builder import PlanBuilder
@@ -70,8 +71,6 @@ def run_check(
     context: OperationContext, check: str, pods: Sequence[Pod], expected: ExpectedPodNetwork
 ) -> VerificationResult:
     """Run one of `expected.checks`. The policy check needs pods that have just reached each other."""
-    from meshlab.live.kubernetes import KubernetesError
-
     timeouts = context.target.timeouts
     deadline = time.monotonic() + timeouts.retries
     while True:

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import permutations
 from typing import Any, NamedTuple
 
+from meshlab.live.kubernetes import KubernetesError
 from meshlab.model import LiveError, Topology
 from meshlab.provision.manifests import probe
 from meshlab.provision.systems.context import OperationContext
@@ -21,7 +22,7 @@ from meshlab.provision.systems.kubernetes.redaction import redact
 from meshlab.provision.systems.kubernetes.waits import describe_scheduling_failure, get_pod_phase
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes, allow_pod_streams
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+from meshlab.provision.systems.retries import tolerate_transient_errors
 
 SCHEDULING_CHECK = "a probe pod is scheduled in every site"
 DNS_CHECK = "probe pods resolve a Service name"
@@ -88,7 +89,6 @@ def run_probes(
 
 def remove_probes(context: OperationContext, pods: Placement) -> None:
     """Delete the probe pods and their policy. The names are fixed, so this also cleans up after a crashed runner."""
-    from meshlab.live.kubernetes import KubernetesError
 
     def delete_pods() -> Probe:
         with translate_kubernetes_errors("deleting the probe pods"):
@@ -120,8 +120,6 @@ def _list_probe_pods(context: OperationContext, pods: Placement) -> dict[str, Po
 def _run_checks(
     context: OperationContext, pods: Placement, image: str, expected: ExpectedPodNetwork
 ) -> Iterator[VerificationResult]:
-    from meshlab.live.kubernetes import KubernetesError
-
     try:
         running_pods = _start_pods(context, pods, image)
     except KubernetesError as error:
@@ -173,7 +171,6 @@ def _check_paths(
 
 def _start_pods(context: OperationContext, pods: Placement, image: str) -> dict[str, Pod]:
     """Return the pods once they run. A `KubernetesError` means that RBAC or admission control refused them."""
-    from meshlab.live.kubernetes import KubernetesError
 
     def ensure_running() -> Probe:
         try:
@@ -222,7 +219,6 @@ def _run_commands(
     context: OperationContext, check: str, commands: Mapping[str, _PodCommand]
 ) -> VerificationResult:
     """Run each command until it succeeds or the time for retries is over. Its key names it in messages."""
-    from meshlab.live.kubernetes import KubernetesError
     from meshlab.live.kubernetes_streams import CommandFailed, run
 
     timeouts = context.target.timeouts

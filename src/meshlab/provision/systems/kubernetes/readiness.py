@@ -18,10 +18,9 @@ from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, Step
 from meshlab.provision.systems.permissions import Permission
 from meshlab.provision.systems.results import ReadinessResult
 from meshlab.provision.systems.talos.calls import (
-    PROBE_TIMEOUT_S,
     MachineOperation,
     has_nospace_alarm,
-    translate_talos_errors,
+    probe_talos,
 )
 
 SKIP_LABEL = "meshlab/skip-workload-wait"
@@ -55,10 +54,7 @@ class MachineReady(MachineOperation, WaitOperation):
         return get_read_permissions("Node") if self.node else set()
 
     def check(self, context: OperationContext) -> Probe:
-        with (
-            translate_talos_errors(self.step.title),
-            self.connect(context, timeout_s=PROBE_TIMEOUT_S) as client,
-        ):
+        with probe_talos(context, self.address, self.step.title) as client:
             current_boot_id = client.boot_id()
             machine = next((entry.data for entry in client.list(MACHINE_STATUS)), None)
         if machine is None or machine["stage"] != "running":

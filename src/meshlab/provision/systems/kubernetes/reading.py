@@ -5,6 +5,7 @@ An object kind that could not be listed fails the step instead of appearing empt
 
 from meshlab.importers.snapshot import Coverage, Outcome, Record, Snapshot
 from meshlab.importers.snapshot.kinds import KUBERNETES_KINDS
+from meshlab.live.kubernetes_snapshot import list_kind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.outcome import StepFailed
@@ -24,8 +25,6 @@ def read_kinds(
     StepFailed
         A list was denied, or failed and may be retried.
     """
-    from meshlab.live.kubernetes_snapshot import list_kind
-
     with translate_kubernetes_errors(action):
         api = context.connections.kubernetes
     records: list[Record] = []

@@ -28,7 +28,10 @@ from meshlab.provision.systems.kubernetes.calls import is_condition_true
 from meshlab.provision.systems.kubernetes.pod_failures import wait_for_pods
 from meshlab.provision.systems.kubernetes.waits import iter_static_pods, read_static_pod_log
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, MachineOperation, translate_talos_errors
+from meshlab.provision.systems.talos.calls import (
+    MachineOperation,
+    probe_talos,
+)
 
 if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
@@ -52,10 +55,7 @@ class ComponentsRestarted(MachineOperation, WaitOperation):
     restarts_kubelet: bool = setting(key="kubelet")
 
     def check(self, context: OperationContext) -> Probe:
-        with (
-            translate_talos_errors(self.step.title),
-            self.connect(context, timeout_s=PROBE_TIMEOUT_S) as client,
-        ):
+        with probe_talos(context, self.address, self.step.title) as client:
             if self.restarts_kubelet and not _has_kubelet_restarted(client, context.connections.through_omni):
                 return Absent("the kubelet is not healthy with its new configuration yet", _HINT)
             # Talos updates the control plane's definitions only while etcd is healthy (v1.13.9,

@@ -11,10 +11,12 @@ import json
 import secrets
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
+from meshlab.live.talos import pki
+from meshlab.live.talos.pki import CertificateAndKey, expiry, get_renewal_time
 from meshlab.model import Topology
 from meshlab.provision.manifests.secret_recipes import (
     build_certificate_recipes,
@@ -39,9 +41,6 @@ from meshlab.provision.systems.kubernetes.objects import (
 from meshlab.provision.systems.kubernetes.ownership import apply_owned, find_existing_object
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_manifest
-
-if TYPE_CHECKING:
-    from meshlab.live.talos.pki import CertificateAndKey
 
 VAULT_CERTIFICATE = "vault certificate"
 JWT = "ethereum jwt"
@@ -196,8 +195,6 @@ class VaultTlsSecret(SecretObject):
 
     def find_values_to_keep(self, context: OperationContext, files: dict[str, bytes]) -> dict[str, bytes]:
         """Keep a later certificate from the same CA. Another CA cannot be kept: the Secret lacks its key."""
-        from meshlab.live.talos import pki
-
         live_ca, certificate = (
             files.get(name, b"").decode(errors="replace") for name in ("ca.crt", "tls.crt")
         )
@@ -225,8 +222,6 @@ class VaultTlsSecret(SecretObject):
             self._issue(context)
 
     def _issue(self, context: OperationContext) -> None:
-        from meshlab.live.talos import pki
-
         issued = pki.issue(
             decode_key_pair(context.secret_store.require(VAULT_AUTHORITY)),
             usage="both",
@@ -238,8 +233,6 @@ class VaultTlsSecret(SecretObject):
         context.secret_store.put(VAULT_CERTIFICATE, _encode_key_pair(issued), replace=True)
 
     def ensure_content(self, context: OperationContext) -> dict[str, bytes]:
-        from meshlab.live.talos import pki
-
         store = context.secret_store
         if VAULT_AUTHORITY not in store:
             new_ca = pki.create_ca("ecdsa", organization="vault", common_name=f"{context.cluster} vault")
@@ -257,8 +250,6 @@ class VaultTlsSecret(SecretObject):
 
 def diff_certificate_expiry(certificate: str) -> tuple[FieldDiff, ...]:
     """Return a renewal diff if less than a third of the certificate's lifetime remains."""
-    from meshlab.live.talos.pki import expiry, get_renewal_time
-
     if datetime.now(UTC) < get_renewal_time(certificate):
         return ()
     expiry_date = f"{expiry(certificate):%Y-%m-%d}"
@@ -275,8 +266,6 @@ def _encode_key_pair(pair: CertificateAndKey) -> Secret[str]:
 
 def decode_key_pair(stored: Secret[bytes]) -> CertificateAndKey:
     """Split a secret store entry into a certificate and its key."""
-    from meshlab.live.talos.pki import CertificateAndKey
-
     certificate, key = stored.reveal_text().split("\0")
     return CertificateAndKey(certificate, Secret(key, name="key"))
 

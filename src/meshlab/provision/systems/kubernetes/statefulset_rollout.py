@@ -8,15 +8,13 @@ has missed a fork is unready, which is exactly when it needs a new image.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.base.parsing.coercion import dig
+from meshlab.live.kubernetes import KubernetesApi
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.systems.kubernetes.calls import is_condition_true
 from meshlab.provision.systems.kubernetes.field_owners import FieldOwners
-
-if TYPE_CHECKING:
-    from meshlab.live.kubernetes import KubernetesApi
 
 _REVISION_LABEL = "controller-revision-hash"
 

@@ -4,11 +4,12 @@ Source: siderolabs/talos v1.14.0-rc.1, ``pkg/cluster/kubernetes/talos_managed.go
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from meshlab.provision.plan.declaration import Declaration, Disruption
+from meshlab.live.talos.resources import STATIC_POD_STATUS
+from meshlab.provision.plan.declaration import Disruption
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.calls import (
@@ -20,8 +21,10 @@ from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOp
 from meshlab.provision.systems.kubernetes.waits import iter_static_pods, read_static_pod_log
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
-from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, MachineOperation, translate_talos_errors
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+from meshlab.provision.systems.talos.calls import (
+    MachineOperation,
+    probe_talos,
+)
 from meshlab.provision.systems.talos.images import ImageVersion, retag_image
 from meshlab.provision.systems.talos.rebooting import supports_staged_upgrade
 
@@ -87,11 +90,7 @@ class UpgradeComponent(ImageVersion, _ComponentOperation):
         if self.program == KUBE_PROXY:
             self._proxy.set_image(context)
         timeout_s = context.target.timeouts.kubernetes_api
-        running = self.wait_until(
-            context,
-            lambda: tolerate_transient_errors(lambda: self._check_running_version(context)),
-            timeout_s,
-        )
+        running = self.poll(context, lambda: self._check_running_version(context), timeout_s)
         return result.merge(running)
 
     def wait_until(self, context: OperationContext, check: Callable[[], Probe], deadline_s: float) -> Result:
@@ -105,10 +104,7 @@ class UpgradeComponent(ImageVersion, _ComponentOperation):
             return self._proxy.probe(context)
         if self.program == "kubelet":
             return check_kubelet_version(context, self.node, self.version, self.step.title)
-        with (
-            translate_talos_errors(self.step.title),
-            self.connect(context, timeout_s=PROBE_TIMEOUT_S) as client,
-        ):
+        with probe_talos(context, self.address, self.step.title) as client:
             running_version = read_static_pod_versions(client).get(
                 self.program, ""
             )  # Only Ready pods are read.
@@ -134,14 +130,12 @@ class UpgradeKubeProxy(PodWatchingOperation):
     """Upgrade kube-proxy in a cluster whose machine configs meshlab does not manage."""
 
     name = "kubernetes.proxy"
+    always_restarts = (KUBE_PROXY,)
     repeatable = True
     systems = ("kubernetes",)
     destroys = Destroys.POD_SCRATCH
 
     version: str
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), restarts=(KUBE_PROXY,))
 
     def permissions(self) -> set[Permission]:
         return super().permissions() | _PROXY_PERMISSIONS
@@ -176,16 +170,11 @@ class UpgradeKubeProxy(PodWatchingOperation):
 
     def perform(self, context: OperationContext) -> Result:
         self.set_image(context)
-        timeout_s = context.target.timeouts.kubernetes_api
-        return self.wait_until(
-            context, lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s
-        )
+        return self.wait_for_probe(context, context.target.timeouts.kubernetes_api)
 
 
 def read_static_containers(client: Any) -> dict[str, Mapping[str, Any]]:
     """Return the container statuses of a control-plane node's Ready static pods, by component."""
-    from meshlab.live.talos.resources import STATIC_POD_STATUS
-
     ready = [
         pod.data for pod in client.list(STATIC_POD_STATUS) if is_condition_true({"status": pod.data}, "Ready")
     ]

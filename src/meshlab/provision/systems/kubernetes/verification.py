@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, NamedTuple
 
+from meshlab.live.kubernetes import KubernetesError
 from meshlab.model.components.settings import FLANNEL_SOURCE_PORTS_FLAG
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import VerificationResult, VerificationSubject, verify_versions
@@ -178,8 +179,6 @@ def _measure_flannel(context: OperationContext, feature: str, problem: str) -> _
 
 def _check_if_permitted(check: str, measure: Callable[[], _Measurement]) -> VerificationResult:
     """Skip a check that restricted credentials may not run, such as those issued for an older plan."""
-    from meshlab.live.kubernetes import KubernetesError
-
     try:
         return VerificationResult(check, *measure())
     except KubernetesError as error:

@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
+from meshlab.live.talos.resources import STATIC_POD_STATUS
 from meshlab.model import LiveError
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.traits import Trait
@@ -72,8 +73,6 @@ class ApiReady(WaitOperation):
 
 def iter_static_pods(context: OperationContext, address: str, component: str) -> Iterator[Pod]:
     """Yield a control-plane pod as Talos reports it, which works while the Kubernetes API is down."""
-    from meshlab.live.talos.resources import STATIC_POD_STATUS
-
     with suppress(LiveError), context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client:
         for resource in client.list(STATIC_POD_STATUS):
             if resource.id.startswith(f"{SYSTEM_NAMESPACE}/{component}-"):

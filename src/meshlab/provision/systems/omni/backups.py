@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 from meshlab.live.omni import resources as types
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.client import OmniClient
+from meshlab.live.omni.client import OmniClient
 
 _STORE_HINT = "give Omni a backup store (Settings > Backups)"
 _INTERVAL_HINT = "remove `orchestrator.backup-every: 0s`"

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import time
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
+from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniClient
+from meshlab.live.talos.resources import Resource
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.settings import setting
@@ -19,23 +21,15 @@ from meshlab.provision.systems.interface import Operation, WaitOperation
 from meshlab.provision.systems.omni.calls import connect_to_omni
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
-if TYPE_CHECKING:
-    from meshlab.live.omni.client import OmniClient
-    from meshlab.live.talos.resources import Resource
-
 
 def read_last_request_version(context: OperationContext, action: str, component: str) -> str:
     """Return the resource version of the last ``talos`` or ``kubernetes`` rotation request; empty if none."""
-    from meshlab.live.omni import resources as types
-
     with connect_to_omni(context, action) as omni:
         resource = omni.find(types.CA_ROTATION_TYPES[component], context.cluster)
     return resource.version if resource else ""
 
 
 def _read_rotation_status(omni: OmniClient, cluster: str, action: str) -> Resource:
-    from meshlab.live.omni import resources as types
-
     resource = omni.find(types.ROTATION_STATUS, cluster)
     if resource is None:
         raise StepFailed(f"{action}: Omni has no CAs to rotate for {cluster}")
@@ -75,8 +69,6 @@ class RequestCaRotation(Operation):
 
     def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
         """Reject a rotation if one is in progress, or if an unready cluster would stall it."""
-        from meshlab.live.omni import resources as types
-
         with connect_to_omni(context, self.step.title) as omni:
             rotation = _read_rotation_status(omni, context.cluster, self.step.title).spec
             cluster = omni.find(types.CLUSTER_STATUS, context.cluster)
@@ -90,8 +82,6 @@ class RequestCaRotation(Operation):
         return ()
 
     def perform(self, context: OperationContext) -> Result:
-        from meshlab.live.omni import resources as types
-
         kind = types.CA_ROTATION_TYPES[self.component]
         # The resource version changes only with the content. omnictl also updates `timestamp`.
         annotations = {"timestamp": str(int(time.time())), "meshlab-after": self.previous_request}
@@ -116,8 +106,6 @@ class WaitForCaRotation(WaitOperation):
     machine_count: int = setting(key="machines")
 
     def check(self, context: OperationContext) -> Probe:
-        from meshlab.live.omni import resources as types
-
         request_version = read_last_request_version(context, self.step.title, self.component)
         with connect_to_omni(context, self.step.title) as omni:
             status = _read_rotation_status(omni, context.cluster, self.step.title)

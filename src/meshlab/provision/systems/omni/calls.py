@@ -7,7 +7,11 @@ from contextlib import AbstractContextManager, contextmanager
 from typing import TYPE_CHECKING
 
 from meshlab.live.errors import NoRouteError
+from meshlab.live.omni.client import OmniClient, OmniError
 from meshlab.live.omni.machine_labels import CLUSTER_LABEL
+from meshlab.live.omni.resources import CLUSTER_STATUS
+from meshlab.live.omni.talos_proxy import connect_through_omni
+from meshlab.live.talos.resources import Resource
 from meshlab.provision.plan import step_ids
 from meshlab.provision.systems.aws.instances import find_terminated_instances
 from meshlab.provision.systems.context import OperationContext
@@ -15,9 +19,7 @@ from meshlab.provision.systems.outcome import Reaction, StepFailed
 from meshlab.provision.systems.results import MachineResult
 
 if TYPE_CHECKING:
-    from meshlab.live.omni.client import OmniClient
     from meshlab.live.talos.client import TalosClient
-    from meshlab.live.talos.resources import Resource
 
 BYPASS_OMNI_HINT = (
     "To change the workloads without Omni, set `kubeconfig` in the target to a file that was saved earlier with"
@@ -36,8 +38,6 @@ def connect_to_omni(
     StepFailed
         Omni rejected a request or did not respond.
     """
-    from meshlab.live.omni.client import OmniError
-
     try:
         with context.connections.omni() as client:
             yield client
@@ -57,8 +57,6 @@ def connect_to_machine(
     context: OperationContext, omni: OmniClient, cluster: str, uuid: str
 ) -> AbstractContextManager[TalosClient]:
     """Return a Talos client for a machine, through Omni's proxy. `cluster` is empty if the machine is in none."""
-    from meshlab.live.omni.talos_proxy import connect_through_omni
-
     if context.is_modelled:  # A modelled machine's id is its address.
         return context.connections.talos(uuid)
     timeout_s = context.target.timeouts.call
@@ -70,8 +68,6 @@ def read_layout_version(omni: OmniClient, cluster: str) -> str:
 
     That is the cluster's first version, unless a user of Omni 1.15 or later has set another config contract.
     """
-    from meshlab.live.omni.resources import CLUSTER_STATUS
-
     status = omni.find(CLUSTER_STATUS, cluster)
     return str(status.spec.config_version_contract or status.spec.initial_talos_version) if status else ""
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from meshlab.live.checks import CheckResult, check_version
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniClient
 from meshlab.live.omni.roles import check_role, read_omni_version
 from meshlab.model import Topology
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
@@ -31,9 +31,6 @@ from meshlab.provision.systems.omni.joining import JoinToken, find_stored_token
 from meshlab.provision.systems.outcome import Found, Probe, StepFailed
 from meshlab.provision.systems.talos.disks import build_disk_settings, check_disks
 from meshlab.review.tested_versions import find_untested
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.client import OmniClient
 
 _ACCESS_HINT = (
     "check `omni_endpoint` in the target file, and that OMNI_SERVICE_ACCOUNT_KEY is set and not expired"

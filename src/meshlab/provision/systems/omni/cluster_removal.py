@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
-from meshlab.live.omni import machine_labels
+from meshlab.live.omni import clusters, machine_labels
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniClient
+from meshlab.live.talos.resources import Resource
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.step import Step
@@ -18,10 +19,6 @@ from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.omni.calls import connect_to_omni, find_offline_machines, has_address
 from meshlab.provision.systems.omni.ownership import OWNED_TYPES, classify
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.client import OmniClient
-    from meshlab.live.talos.resources import Resource
 
 CLUSTER_RESOURCE = "the cluster in Omni"
 
@@ -52,8 +49,6 @@ class DeleteOmniCluster(Operation):
         return [classify(ownership, item) for item in labelled_resources if item.type in OWNED_TYPES]
 
     def probe(self, context: OperationContext) -> Probe:
-        from meshlab.live.omni import clusters
-
         with connect_to_omni(context, self.step.title) as omni:
             remaining = clusters.list_cluster_resources(omni, context.cluster)
             remaining += machine_labels.list_managed(omni, context.cluster)
@@ -70,8 +65,6 @@ class DeleteOmniCluster(Operation):
         Excluded machines and offline instances are unlinked first, or Omni would wait indefinitely to reset
         them. A later step deletes each instance along with its disk.
         """
-        from meshlab.live.omni import clusters
-
         with connect_to_omni(context, self.step.title, mutating=True) as omni:
             machines = [machine for machine in omni.machines() if machine.spec.cluster == context.cluster]
             instances = [machine for machine in machines if _is_at_any(machine, self.cloud_addresses)]

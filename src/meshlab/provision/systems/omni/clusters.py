@@ -10,8 +10,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from meshlab.live.omni import clusters
+from meshlab.live.omni import resources as types
+from meshlab.live.omni.authors import Author, read_authors
+from meshlab.live.omni.client import OmniClient
+from meshlab.live.omni.clusters import TemplateChange
+from meshlab.live.talos.resources import Resource
 from meshlab.live.talos.setting_effects import SettingEffect
 from meshlab.model import Topology
 from meshlab.provision.plan.declaration import ConfigChange, Declaration
@@ -68,12 +74,6 @@ from meshlab.provision.systems.talos.config_drift import applies_in_place
 from meshlab.provision.systems.talos.patches.references import hide_patch_secrets
 from meshlab.provision.systems.talos.versions import explain_unsupported_path
 from meshlab.provision.systems.talos.volume_changes import list_impossible
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.authors import Author
-    from meshlab.live.omni.client import OmniClient
-    from meshlab.live.omni.clusters import TemplateChange
-    from meshlab.live.talos.resources import Resource
 
 _EXTENSIONS_DIFFER_MESSAGE = (
     "system extensions differ between the spec and Omni; applying them here would reinstall nodes unattended and leave"
@@ -153,8 +153,6 @@ class SyncOmniCluster(Operation):
             return find_template_resources(context, omni, self.template)
 
     def affected_machines(self, context: OperationContext, machines: Mapping[str, Sequence[str]]) -> set[str]:
-        from meshlab.live.omni import resources as types
-
         with connect_to_omni(context, self.step.title) as omni:
             changes = self._compute_changes(context, omni)
             nodes = [omni.get(types.MACHINE_SET_NODE, uuid) for uuid in machines]
@@ -180,7 +178,6 @@ class SyncOmniCluster(Operation):
 
     def diff_template(self, context: OperationContext, omni: OmniClient) -> list[TemplateChange]:
         """Return the differences from the template, as they will be once the shared patches are split."""
-        from meshlab.live.omni import clusters
         from meshlab.live.omni.template import read
 
         machines = self._get_uuids(context)
@@ -207,8 +204,6 @@ class SyncOmniCluster(Operation):
         return user_patches.order_patch_writes([*others, *removals])
 
     def probe(self, context: OperationContext) -> Probe:
-        from meshlab.live.omni.authors import read_authors
-
         context.require_present(*self.joined_by.values())
         with connect_to_omni(context, self.step.title) as omni:
             changes = self._compute_changes(context, omni)
@@ -242,8 +237,6 @@ class SyncOmniCluster(Operation):
             raise error from None
 
     def _sync(self, context: OperationContext) -> Result:
-        from meshlab.live.omni import clusters
-
         context.require_present(*self.joined_by.values())
         with connect_to_omni(context, self.step.title, mutating=True) as omni:
             uuids = self._get_uuids(context)
@@ -284,8 +277,6 @@ class SyncOmniCluster(Operation):
         An address belongs to one instance at a time. If a current machine has it, this cluster's other instance
         with that address no longer exists. Other clusters of the account may use the same addresses.
         """
-        from meshlab.live.omni import resources as types
-
         machines = omni.machines()
         for address in self.cloud_addresses:
             at_address = [machine for machine in machines if has_address(machine, address)]
@@ -300,8 +291,6 @@ class SyncOmniCluster(Operation):
 
     def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
         """Reject unsafe syncs. Planning has refused the same, but Omni may have changed since."""
-        from meshlab.live.omni import resources as types
-
         with connect_to_omni(context, self.step.title) as omni:
             nodes = omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: context.cluster})
             machines = omni.machines() if nodes else []
@@ -314,8 +303,6 @@ class SyncOmniCluster(Operation):
 
     def _list_unsafe_edits(self, context: OperationContext, omni: OmniClient) -> tuple[str, ...]:
         """Explain each edit for which Omni would wipe, reinstall or upgrade running machines unattended."""
-        from meshlab.live.omni import resources as types
-
         live_cluster = omni.find(types.CLUSTER, context.cluster)
         if live_cluster is None:
             return ()
@@ -369,8 +356,6 @@ class SyncOmniCluster(Operation):
     @staticmethod
     def _find_unmanaged_sets(cluster: str, nodes: list[Resource]) -> list[str]:
         """Return the machine sets that have machines and that no meshlab template defines."""
-        from meshlab.live.omni import resources as types
-
         machine_sets = {node.labels[types.LABEL_MACHINE_SET] for node in nodes}
         machine_sets -= {f"{cluster}-control-planes", f"{cluster}-workers"}
         class_set_prefix = f"{cluster}-{get_machine_set_name('')}"
@@ -378,8 +363,6 @@ class SyncOmniCluster(Operation):
 
     def _find_class_changes(self, cluster: str, nodes: list[Resource], machines: list[Resource]) -> list[str]:
         """Return the machines whose machine class differs between the spec and Omni."""
-        from meshlab.live.omni import resources as types
-
         names = {machine.id: machine.spec.network.hostname for machine in machines}
         classes = self.template.classes
         desired_sets = {name: f"{cluster}-{get_machine_set_name(group)}" for name, group in classes.items()}
@@ -428,8 +411,6 @@ class OmniClusterReady(WaitOperation):
         return self.step.affected_components
 
     def check(self, context: OperationContext) -> Probe:
-        from meshlab.live.omni import resources as types
-
         context.require_present("omni/cluster")
         names = {}
         for name, join_step in self.joined_by.items():

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
 
+from meshlab.live.kubeconfig import Kubeconfig as Credentials
+from meshlab.live.kubernetes import KubernetesError
+from meshlab.live.secret import Secret
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.traits import Trait
@@ -17,9 +19,6 @@ from meshlab.provision.systems.omni.calls import (
     connect_to_omni,
 )
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-
-if TYPE_CHECKING:
-    pass
 
 TOKEN_LIFETIME = timedelta(days=365)
 RENEWAL_WINDOW = timedelta(days=30)
@@ -50,8 +49,6 @@ class FetchOmniTalosconfig(Operation):
         return Found(Result(stored_secret=TALOSCONFIG)) if matches_cluster else Absent()
 
     def perform(self, context: OperationContext) -> Result:
-        from meshlab.live.secret import Secret
-
         with connect_to_omni(context, self.step.title) as omni:
             text = omni.talosconfig(context.cluster)
         context.secret_store.put(TALOSCONFIG, Secret(text, name="talosconfig"), replace=True)
@@ -76,8 +73,6 @@ class IssueOmniKubeconfig(Operation):
         export.commands.append(f"omnictl kubeconfig --cluster {export.plan.cluster}")
 
     def probe(self, context: OperationContext) -> Probe:
-        from meshlab.live.kubeconfig import Kubeconfig as Credentials
-
         stored = context.secret_store.get(KUBECONFIG)
         if stored is None:
             return Absent()
@@ -97,8 +92,6 @@ class IssueOmniKubeconfig(Operation):
     @staticmethod
     def _is_token_rejected(context: OperationContext) -> bool:
         """Deleting a signing key in Omni revokes every token that it signed, whatever its expiry date."""
-        from meshlab.live.kubernetes import KubernetesError
-
         try:
             with context.connections.connect_with_stored_kubeconfig() as api:
                 api.text("GET", "/version")

@@ -5,23 +5,21 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.base.masking.text import may_hold_secret
 from meshlab.base.masking.vocabulary import SECRET_NAMES
 from meshlab.base.parsing import PlainScalar
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.clusters import TemplateChange
+from meshlab.live.omni.template import DesiredResource
 from meshlab.live.secret import Secret
 from meshlab.live.talos.config_secrets import mask_secrets
 from meshlab.live.talos.patch import parse_documents
+from meshlab.live.talos.resources import Resource
 from meshlab.live.talos.setting_effects import SettingEffect
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.systems.talos.config_drift import diff_patch
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.clusters import TemplateChange
-    from meshlab.live.omni.template import DesiredResource
-    from meshlab.live.talos.resources import Resource
 
 _SECRET_PATH_PATTERN = re.compile(
     rf"{SECRET_NAMES}|credential|auth|username|key\b|headers"

@@ -8,17 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniClient
+from meshlab.live.omni.clusters import TemplateChange
+from meshlab.live.omni.template import DesiredResource, build_extensions
 from meshlab.model import Topology
 from meshlab.model.spec.talos_options import list_cluster_extensions, resolve_talos_options
 from meshlab.provision.plan.settings import setting
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.client import OmniClient
-    from meshlab.live.omni.clusters import TemplateChange
-    from meshlab.live.omni.template import DesiredResource
 
 
 @dataclass(frozen=True)
@@ -49,8 +46,6 @@ def build_machine_resources(
     cluster: str, extensions: SystemExtensions, uuids: Mapping[str, str]
 ) -> list[DesiredResource]:
     """Return the configuration of each machine with extensions of its own. `uuids` has the known machines by name."""
-    from meshlab.live.omni.template import build_extensions
-
     return [
         build_extensions(cluster, names, uuids[machine])
         for machine, names in extensions.by_machine.items()
@@ -62,9 +57,6 @@ def diff_extensions(
     omni: OmniClient, cluster: str, extensions: SystemExtensions, uuids: Mapping[str, str]
 ) -> list[TemplateChange]:
     """Return the changes that give these machines the spec's extensions. Where it lists none, nothing changes."""
-    from meshlab.live.omni.clusters import TemplateChange
-    from meshlab.live.omni.template import build_extensions
-
     existing = {item.id: item for item in omni.resources(types.EXTENSIONS, {types.LABEL_CLUSTER: cluster})}
     desired = {item.id: item for item in build_machine_resources(cluster, extensions, uuids)}
     if shared := extensions.shared:

@@ -9,13 +9,16 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
 from meshlab.live.checks import CheckResult
 from meshlab.live.omni import install_disks, machine_labels
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniClient
+from meshlab.live.omni.clusters import TemplateChange
 from meshlab.live.omni.roles import read_omni_version
+from meshlab.live.talos.disks import BlockDevice, read_disks
+from meshlab.live.talos.resources import Resource
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.machine_settings import DiskSettings
 from meshlab.provision.plan.settings import setting
@@ -40,12 +43,6 @@ from meshlab.provision.systems.talos.disks import guard_data_disks, guard_disks
 from meshlab.provision.systems.talos.identity import require_approved
 from meshlab.review.compatibility import parse_version
 
-if TYPE_CHECKING:
-    from meshlab.live.omni.client import OmniClient
-    from meshlab.live.omni.clusters import TemplateChange
-    from meshlab.live.talos.disks import BlockDevice
-    from meshlab.live.talos.resources import Resource
-
 # Infrastructure providers use encoded tokens, which start with a version and are not listed.
 _PLAIN_TOKEN_PATTERN = re.compile(r"jointoken=(?!v\d+:)")
 _UNCONFIGURED_INSTALL_MINOR = (1, 13)
@@ -59,8 +56,6 @@ def read_machine_disks(
     context: OperationContext, omni: OmniClient, uuid: str, cluster: str = ""
 ) -> tuple[BlockDevice, ...]:
     """Read a machine's disks through Omni's proxy; ``MachineStatus`` does not have their contents."""
-    from meshlab.live.talos.disks import read_disks
-
     with (
         translate_talos_errors(f"reading the disks of {uuid}"),
         connect_to_machine(context, omni, cluster, uuid) as client,

@@ -9,19 +9,16 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from meshlab.live.omni import install_disks
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniClient
+from meshlab.live.omni.clusters import TemplateChange
+from meshlab.live.omni.template import DesiredResource
+from meshlab.live.talos.resources import Resource
 from meshlab.live.talos.setting_effects import SettingEffect
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.systems.talos.config_drift import diff_patch
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.client import OmniClient
-    from meshlab.live.omni.clusters import TemplateChange
-    from meshlab.live.omni.template import DesiredResource
-    from meshlab.live.talos.resources import Resource
 
 
 def list_running_nodes(omni: OmniClient, cluster: str, uuids: Mapping[str, str]) -> dict[str, Resource]:

@@ -12,14 +12,18 @@ from __future__ import annotations
 import hashlib
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import unquote
 
 from meshlab.base.messages.sanitize import join_names
 from meshlab.live.circuit_breaker import MAX_FAILURES
 from meshlab.live.errors import NoRouteError
+from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniClient
 from meshlab.live.omni.roles import check_role
 from meshlab.live.secret import Secret
+from meshlab.live.talos.errors import TalosError
+from meshlab.live.talos.resources import Resource
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
@@ -42,10 +46,6 @@ from meshlab.provision.systems.omni.calls import (
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.client import OmniClient
-    from meshlab.live.talos.resources import Resource
 
 TOKEN_LIFETIME = timedelta(days=2)
 RENEWAL_WINDOW = timedelta(hours=12)
@@ -255,8 +255,6 @@ class RevokeJoinToken(Operation):
 
 def list_installed_machines(omni: OmniClient) -> set[str]:
     """Return the UUIDs of the machines that have Talos, and so a place for their unique token, on disk."""
-    from meshlab.live.omni import resources as types
-
     return {
         status.id
         for status in omni.resources(types.NODE_TOKEN_STATUS)
@@ -266,8 +264,6 @@ def list_installed_machines(omni: OmniClient) -> set[str]:
 
 def find_stored_token(context: OperationContext, omni: OmniClient) -> Resource | None:
     """Return Omni's record of the token in the secret store. Its id is the secret."""
-    from meshlab.live.omni import resources as types
-
     stored = context.secret_store.get(JOIN_TOKEN)
     if stored is None:
         return None
@@ -299,8 +295,6 @@ def _legacy_token_name(cluster: str) -> str:
 
 
 def _list_valid_tokens(omni: OmniClient, cluster: str) -> list[Resource]:
-    from meshlab.live.omni import resources as types
-
     prefixes = _token_name(cluster, ""), _legacy_token_name(cluster)
     return [
         token
@@ -385,8 +379,6 @@ def _is_dead_member(context: OperationContext, machine: Resource, address: str) 
     Omni reports a dead machine as connected for up to five minutes. A plan must be the same during that time as after
     it. Otherwise its approval would expire, and it would write configs that Omni cannot deliver.
     """
-    from meshlab.live.talos.errors import TalosError
-
     if not machine.spec.cluster or machine.spec.maintenance or not context.connections.through_omni:
         return False
     rows = context.ownership.current_rows

@@ -10,16 +10,13 @@ an upgrade. A lock is an annotation. omnictl leaves its value empty, so the valu
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniClient
+from meshlab.live.talos.resources import Resource
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.calls import connect_to_omni
 from meshlab.provision.systems.omni.ownership import get_cluster_names
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.client import OmniClient
-    from meshlab.live.talos.resources import Resource
 
 _OWN_VALUE = "meshlab"
 

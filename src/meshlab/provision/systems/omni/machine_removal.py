@@ -3,6 +3,8 @@
 from dataclasses import dataclass, replace
 from functools import partial
 
+from meshlab.live.omni import clusters
+from meshlab.live.omni import resources as types
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.systems.aws.instances import get_recorded_ids
@@ -51,9 +53,6 @@ class OmniClusterMember(Operation):
         raise StepFailed(f"{self.step.title}: only a bring-up plan can add machines")
 
     def undo(self, context: OperationContext) -> Result:
-        from meshlab.live.omni import clusters
-        from meshlab.live.omni import resources as types
-
         ids = self._find_uuids(context)
         is_deletable = partial(may_delete, context.ownership)
 
@@ -124,7 +123,6 @@ class StaleOmniMachines(Operation):
         return Result()
 
     def undo(self, context: OperationContext) -> Result:
-        from meshlab.live.omni import resources as types
 
         def try_unlink() -> Probe:
             remaining = self._find_stale_uuids(context)

@@ -8,20 +8,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from copy import deepcopy
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.live.omni import machine_labels
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniClient
+from meshlab.live.omni.clusters import TemplateChange, is_up_to_date
+from meshlab.live.omni.template import DesiredResource
+from meshlab.live.talos.resources import Resource
 from meshlab.provision.state.ownership import OWNER_ANNOTATION, LiveResource, Ownership
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.calls import connect_to_omni
 from meshlab.provision.systems.omni.rendering import ClusterTemplate, get_machine_set_name
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.client import OmniClient
-    from meshlab.live.omni.clusters import TemplateChange
-    from meshlab.live.omni.template import DesiredResource
-    from meshlab.live.talos.resources import Resource
 
 OWNED_TYPES = {
     types.CLUSTER.name: "cluster",
@@ -99,8 +97,6 @@ def preserve_unmanaged(
     context: OperationContext, changes: Iterable[TemplateChange]
 ) -> Iterator[TemplateChange]:
     """Reduce a template's changes so that other people's resources, labels, annotations and settings are kept."""
-    from meshlab.live.omni.clusters import is_up_to_date
-
     ownership = context.ownership
     for change in changes:
         live = change.existing

@@ -8,9 +8,10 @@ sets the pace by writing the patches of one machine at a time.
 from __future__ import annotations
 
 from dataclasses import dataclass, fields, replace
-from typing import TYPE_CHECKING
 
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniClient
+from meshlab.live.omni.clusters import TemplateChange
 from meshlab.model import Machine, Topology
 from meshlab.provision.plan.declaration import ConfigChange, Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
@@ -21,14 +22,10 @@ from meshlab.provision.systems.omni.calls import connect_to_omni
 from meshlab.provision.systems.omni.clusters import SyncOmniCluster
 from meshlab.provision.systems.omni.interruptions import diff_by_machine, list_running_nodes
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+from meshlab.provision.systems.retries import tolerate_transient_errors
 from meshlab.provision.systems.talos.config_drift import needs_boot_test
 from meshlab.provision.systems.talos.patches.references import hide_patch_secrets
 from meshlab.provision.systems.talos.rebooting import TrackedReboot
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.client import OmniClient
-    from meshlab.live.omni.clusters import TemplateChange
 
 _STABLE_POLLS = 4
 """How long a new status must last, since Omni can still be working through several writes: 20 s on a real target."""

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from meshlab.live.omni import machine_labels
+from meshlab.live.omni.template import DesiredResource
 from meshlab.live.registry_auth import render_auth_documents
 from meshlab.provision.systems.context import OperationContext
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.template import DesiredResource
 
 _SUFFIX = "-registries"
 

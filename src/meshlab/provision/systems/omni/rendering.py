@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.live import yaml_text
 from meshlab.live.omni import machine_labels
+from meshlab.live.omni.template import DesiredResource
 from meshlab.live.talos.config_schema.documents import adapt_cluster_patches, adapt_patch
 from meshlab.live.talos.config_schema.minors import get_nearest_minor
 from meshlab.live.talos.machine_config import (
@@ -23,9 +24,6 @@ from meshlab.provision.systems.talos.patches.generated import (
     build_control_plane_patch,
     build_machine_patch,
 )
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.template import DesiredResource
 
 Document = dict[str, Any]
 USER_PATCH_NAME = "user-meshlab"

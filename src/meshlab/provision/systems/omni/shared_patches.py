@@ -14,12 +14,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from meshlab.live.omni import clusters, install_disks, machine_labels
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniClient
 from meshlab.live.omni.template import DesiredResource
 from meshlab.live.talos.patch import PatchError, apply_patch_document, parse_documents
+from meshlab.live.talos.resources import Resource
 from meshlab.live.talos.setting_effects import SettingEffect
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.systems.context import OperationContext
@@ -29,10 +30,6 @@ from meshlab.provision.systems.omni.ownership import add_owner_annotation
 from meshlab.provision.systems.omni.rendering import USER_PATCH_NAME
 from meshlab.provision.systems.omni.user_patches import list_settings
 from meshlab.provision.systems.outcome import Absent, Found, Probe
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.client import OmniClient
-    from meshlab.live.talos.resources import Resource
 
 _SETTLE_POLLS = 4
 """How long Omni gets to generate the machine configs again before the lock is lifted: 20 s on a real target."""

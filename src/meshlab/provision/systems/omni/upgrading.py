@@ -10,8 +10,13 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from meshlab.live.omni import clusters
+from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniClient
+from meshlab.live.omni.clusters import TemplateChange
+from meshlab.live.talos.resources import Resource
 from meshlab.provision.plan.declaration import Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.settings import setting
@@ -23,13 +28,7 @@ from meshlab.provision.systems.omni.calls import connect_to_omni, has_address
 from meshlab.provision.systems.omni.extensions import SystemExtensions, diff_extensions
 from meshlab.provision.systems.omni.ownership import add_owner_annotation, classify, preserve_unmanaged
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 from meshlab.provision.systems.talos.patches.references import hide_patch_secrets
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.client import OmniClient
-    from meshlab.live.omni.clusters import TemplateChange
-    from meshlab.live.talos.resources import Resource
 
 STAGE_RUNNING = 4
 """A value of ``ClusterMachineStatusSpec.Stage``."""
@@ -48,8 +47,6 @@ NON_FACTORY_IMAGE_MESSAGE = (
 
 def list_nodes(omni: OmniClient, cluster: str, addresses: Collection[str]) -> list[Resource]:
     """Return the ``MachineSetNode`` of each of the cluster's machines that has one of these addresses."""
-    from meshlab.live.omni import resources as types
-
     uuids = {
         machine.id for machine in omni.machines() for address in addresses if has_address(machine, address)
     }
@@ -123,8 +120,6 @@ class SetOmniVersion(Operation):
         return [classify(context.ownership, change.existing) for change in changes if change.existing]
 
     def _read_cluster(self, context: OperationContext) -> Any:
-        from meshlab.live.omni import resources as types
-
         with connect_to_omni(context, self.step.title) as omni:
             cluster = omni.find(types.CLUSTER, context.cluster)
         if cluster is None:
@@ -152,8 +147,6 @@ class SetOmniVersion(Operation):
 
     def _check_control_plane_parallelism(self, context: OperationContext) -> tuple[str, ...]:
         """Reject an upgrade strategy that lets Omni take down several control-plane nodes at once."""
-        from meshlab.live.omni import resources as types
-
         control_plane_labels = {types.LABEL_CLUSTER: context.cluster, types.LABEL_CONTROL_PLANE: ""}
         with connect_to_omni(context, self.step.title) as omni:
             sets = omni.resources(types.MACHINE_SET, control_plane_labels)
@@ -170,8 +163,6 @@ class SetOmniVersion(Operation):
         )
 
     def perform(self, context: OperationContext) -> Result:
-        from meshlab.live.omni import clusters
-
         changes = [
             add_owner_annotation(change, context.ownership.owner_id())
             for change in preserve_unmanaged(context, self._diff_extensions(context))
@@ -299,8 +290,6 @@ class UpgradeTracker:
         return Absent("; ".join([count, *snapshot.iter_messages(context)]))
 
     def _read_snapshot(self, context: OperationContext, is_talos: bool) -> _UpgradeSnapshot:
-        from meshlab.live.omni import resources as types
-
         kind = types.TALOS_UPGRADE_STATUS if is_talos else types.KUBERNETES_UPGRADE_STATUS
         with connect_to_omni(context, self.title) as omni:
             upgrade = omni.find(kind, context.cluster)
@@ -393,9 +382,7 @@ class FollowsUpgrade(Operation):
             return probe
 
         while True:
-            result = context.wait_until(
-                lambda: tolerate_transient_errors(check_progress), timeout_s, self.step.title
-            )
+            result = self.poll(context, check_progress, timeout_s)
             if result is not progressed:
                 return result
             remaining_count = tracker.remaining

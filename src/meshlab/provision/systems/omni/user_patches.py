@@ -15,19 +15,17 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from meshlab.live.omni import machine_labels
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.clusters import TemplateChange
 from meshlab.live.omni.template import DesiredResource
 from meshlab.live.talos.patch import get_document_name, parse_documents
+from meshlab.live.talos.resources import Resource
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.rendering import USER_PATCH_NAME, ClusterTemplate
 from meshlab.provision.systems.talos.patches.references import read_patch_texts
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.clusters import TemplateChange
-    from meshlab.live.talos.resources import Resource
 
 _ID_PATTERN = re.compile(rf"\d{{3}}(?:\.\d+)?-.*-{USER_PATCH_NAME}")
 """A weight and a scope. Decimal weights sort as text in numeric order, so there is always room between two patches."""

@@ -8,14 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlsplit
 
 from meshlab.live import yaml_text
 from meshlab.live.omni import install_disks, machine_labels
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniClient
+from meshlab.live.omni.clusters import TemplateChange
+from meshlab.live.omni.template import DesiredResource
 from meshlab.live.talos.config_layout.key_paths import read_path
 from meshlab.live.talos.patch import apply_patch_document, parse_documents
+from meshlab.live.talos.resources import Resource
 from meshlab.live.talos.setting_effects import SettingEffect
 from meshlab.live.talos.volume_formats import VOLUME_ID_PREFIXES, VolumeFormat, read_volume_formats
 from meshlab.provision.plan.field_diff import FieldDiff
@@ -26,12 +30,6 @@ from meshlab.provision.systems.omni.interruptions import applies_to
 from meshlab.provision.systems.omni.rendering import ClusterTemplate
 from meshlab.provision.systems.talos.calls import translate_talos_errors
 from meshlab.provision.systems.talos.volume_changes import find_impossible_changes
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.client import OmniClient
-    from meshlab.live.omni.clusters import TemplateChange
-    from meshlab.live.omni.template import DesiredResource
-    from meshlab.live.talos.resources import Resource
 
 DISK_ENCRYPTION_MESSAGE = "Omni cannot change `disk-encryption`: undo the change, or build a new cluster"
 

@@ -9,15 +9,13 @@ from __future__ import annotations
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from meshlab.live.kubernetes import KubernetesApi
 from meshlab.live.prometheus_operator import PrometheusServer, list_servers
 from meshlab.model import LiveError
 from meshlab.model.constraints import Requirement
 from meshlab.provision.manifests.monitoring import LABELS
-
-if TYPE_CHECKING:
-    from meshlab.live.kubernetes import KubernetesApi
 
 Labels = Mapping[str, str]
 LabelsByKind = Mapping[str, Labels]

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.parsing.coercion import as_mapping, as_mappings, dig
+from meshlab.live.kubernetes import KubernetesApi
 from meshlab.live.prometheus_operator import API_VERSION, PrometheusServer
 from meshlab.model import LiveError
 from meshlab.provision.plan.builder import PlanBuilder
@@ -18,9 +19,6 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import System, VerificationResult, VerificationSubject
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.prometheus.selection import Selectors
-
-if TYPE_CHECKING:
-    from meshlab.live.kubernetes import KubernetesApi
 
 NAME = "prometheus"
 SELECTED = "Prometheus selects the monitors and alerts"

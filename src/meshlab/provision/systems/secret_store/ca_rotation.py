@@ -9,20 +9,27 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.live import yaml_text
+from meshlab.live.kubeconfig import replace_credentials
 from meshlab.live.secret import Secret
+from meshlab.live.talos import pki
 from meshlab.live.talos.config_schema.documents import split_kubernetes_cas
 from meshlab.live.talos.config_text import with_entries
 from meshlab.live.talos.config_view import ConfigView
+from meshlab.live.talos.errors import TalosError
+from meshlab.live.talos.machine_config import build_accepted_cas
 from meshlab.live.talos.secrets_bundle import (
     RotatableCA,
     RotationStage,
+    SecretsBundle,
     advance_rotation,
+    encode_pair,
     get_newest_ca,
     get_rotation_stage,
 )
+from meshlab.live.talos.talosconfig import ADMIN_ROLE, Talosconfig
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.settings import setting
@@ -35,11 +42,7 @@ from meshlab.provision.systems.kubernetes.upgrading import read_static_container
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 from meshlab.provision.systems.talos.configuration import require_known_cas
-
-if TYPE_CHECKING:
-    from meshlab.live.talos.secrets_bundle import SecretsBundle
 
 CONFIG_SECTION_BY_CA: Mapping[str, str] = {"os": "machine", "kubernetes": "cluster"}
 """The section of the machine configuration that contains each CA."""
@@ -86,8 +89,6 @@ class AdvanceCaRotation(Operation):
 
 
 def _reissue_talosconfig(context: OperationContext, bundle: SecretsBundle) -> dict[str, Secret[str]]:
-    from meshlab.live.talos.talosconfig import Talosconfig
-
     stored = context.connections.talosconfig
     assert stored is not None  # bring-up issues it right after the CAs
     reissued = Talosconfig.issue(bundle, stored.context, endpoints=stored.endpoints, nodes=stored.nodes)
@@ -95,8 +96,6 @@ def _reissue_talosconfig(context: OperationContext, bundle: SecretsBundle) -> di
 
 
 def _reissue_kubeconfig(context: OperationContext, bundle: SecretsBundle) -> dict[str, Secret[str]]:
-    from meshlab.live.talos import pki
-
     return {
         KUBECONFIG: _issue_admin_kubeconfig(
             context, bundle, bundle.kubernetes, bundle.get_trusted_cas("kubernetes"), pki.ADMIN_LIFETIME
@@ -108,9 +107,6 @@ def _issue_admin_kubeconfig(
     context: OperationContext, bundle: SecretsBundle, issuer: Any, trusted: str, lifetime: timedelta
 ) -> Secret[str]:
     """Return an admin kubeconfig like the one Talos generates, signed by `issuer`."""
-    from meshlab.live.kubeconfig import replace_credentials
-    from meshlab.live.talos import pki
-
     key_pair = pki.issue(
         issuer, usage="client", organizations=["system:masters"], common_name="admin", lifetime=lifetime
     )
@@ -160,11 +156,7 @@ class UpdateMachineCas(Operation):
             ):
                 client.apply_configuration(desired, mode="no-reboot")
         timeout_s = context.target.timeouts.kubernetes_api
-        return context.wait_until(
-            lambda: tolerate_transient_errors(lambda: self._check_in_effect(context, old_process_ids)),
-            timeout_s,
-            self.step.title,
-        )
+        return self.poll(context, lambda: self._check_in_effect(context, old_process_ids), timeout_s)
 
     def _connect_talos(self, context: OperationContext, **options: Any) -> Any:
         return context.connections.talos(self.address, **options)
@@ -215,10 +207,6 @@ class UpdateMachineCas(Operation):
         return self._check_api_server(context) if self.is_control_plane else Found()
 
     def _check_talos_api(self, context: OperationContext) -> Probe:
-        from meshlab.live.talos import pki
-        from meshlab.live.talos.errors import TalosError
-        from meshlab.live.talos.talosconfig import ADMIN_ROLE
-
         bundle = context.connections.talos_secrets
         stored = context.connections.talosconfig
         assert stored is not None
@@ -287,9 +275,6 @@ class UpdateMachineCas(Operation):
 
 def build_ca_config(bundle: SecretsBundle, ca_name: RotatableCA, *, with_key: bool) -> dict[str, Any]:
     """Return the machine configuration entries for a CA. Only control-plane nodes get its key."""
-    from meshlab.live.talos.machine_config import build_accepted_cas
-    from meshlab.live.talos.secrets_bundle import encode_pair
-
     issuing = encode_pair(bundle.get_issuing_ca(ca_name))
     return {"ca": issuing if with_key else {"crt": issuing["crt"]}} | build_accepted_cas(bundle, ca_name)
 

@@ -5,6 +5,8 @@ Operation names call the secret store ``strongbox``. In a result, `kept` names t
 
 from dataclasses import dataclass
 
+from meshlab.live.talos.secrets_bundle import SecretsBundle
+from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.settings import setting
@@ -34,8 +36,6 @@ class TalosSecrets(Operation):
         return Absent() if stored is None else Found(Result(stored_secret=TALOS_SECRETS))
 
     def perform(self, context: OperationContext) -> Result:
-        from meshlab.live.talos.secrets_bundle import SecretsBundle
-
         context.secret_store.put(TALOS_SECRETS, SecretsBundle.generate().to_yaml())
         return Result(stored_secret=TALOS_SECRETS)
 
@@ -76,8 +76,6 @@ class AdminTalosconfig(Operation):
         )
 
     def perform(self, context: OperationContext) -> Result:
-        from meshlab.live.talos.talosconfig import Talosconfig
-
         config = Talosconfig.issue(
             context.connections.talos_secrets, context.cluster, endpoints=self.endpoints, nodes=self.endpoints
         )

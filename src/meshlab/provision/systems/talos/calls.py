@@ -4,14 +4,20 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar
 from urllib.parse import urlsplit
 
 from meshlab.live.errors import NoRouteError
+from meshlab.live.talos.errors import TalosError
+from meshlab.live.talos.pki import expiry
+from meshlab.live.talos.resources import KUBESPAN_PEER_STATUS
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import Reaction, StepFailed, Unreachable
+
+if TYPE_CHECKING:
+    from meshlab.live.talos.client import TalosClient
 
 UNRESPONSIVE_CODES = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED")
 """gRPC codes of an unreachable or overloaded node."""
@@ -43,8 +49,6 @@ class MachineOperation(Operation):
 @contextmanager
 def translate_talos_errors(action: str, *, mutating: bool = False) -> Iterator[None]:
     """Convert Talos errors to `StepFailed`. Set `mutating` for writes, whose outcome a lost response leaves unknown."""
-    from meshlab.live.talos.errors import TalosError
-
     try:
         yield
     except NoRouteError as error:
@@ -60,6 +64,30 @@ def translate_talos_errors(action: str, *, mutating: bool = False) -> Iterator[N
         unresponsive = error.code in UNRESPONSIVE_CODES
         message = f"no response from {error.node}" if unresponsive and not mutating else f"{action}: {error}"
         raise StepFailed(message, reaction, unresponsive=unresponsive) from None
+
+
+@contextmanager
+def probe_talos(
+    context: OperationContext, address: str, action: str, **options: Any
+) -> Iterator[TalosClient]:
+    """Connect to a machine for reads that time out after `PROBE_TIMEOUT_S`, and translate their errors."""
+    with (
+        translate_talos_errors(action),
+        context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S, **options) as client,
+    ):
+        yield client
+
+
+@contextmanager
+def change_talos(
+    context: OperationContext, address: str, action: str, **options: Any
+) -> Iterator[TalosClient]:
+    """Connect to a machine for writes, whose outcome a lost response leaves unknown."""
+    with (
+        translate_talos_errors(action, mutating=True),
+        context.connections.talos(address, **options) as client,
+    ):
+        yield client
 
 
 @dataclass(frozen=True)
@@ -78,8 +106,6 @@ class VersionReply:
 
 def query_version(context: OperationContext, address: str, *, maintenance: bool) -> VersionReply:
     """Request a machine's Talos version, with the cluster's credentials or through the maintenance API."""
-    from meshlab.live.talos.errors import TalosError
-
     try:
         with context.connections.talos(address, maintenance=maintenance, timeout_s=PROBE_TIMEOUT_S) as client:
             return VersionReply(client.talos_version())
@@ -105,8 +131,6 @@ def explain_unreachable(
 
 def _explain_rejection(context: OperationContext) -> str:
     """Return the likely cause of rejected credentials, based on their expiry date."""
-    from meshlab.live.talos.pki import expiry
-
     config = context.connections.talosconfig
     if config is None or not config.certificate:
         return "the machine belongs to another cluster"
@@ -127,10 +151,7 @@ def read_etcd_state(context: OperationContext, address: str) -> str:
     StepFailed
         The machine does not answer.
     """
-    with (
-        translate_talos_errors("checking etcd"),
-        context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
-    ):
+    with probe_talos(context, address, "checking etcd") as client:
         service = client.service_list().get("etcd")
         return "none" if service is None else str(service.state)
 
@@ -145,8 +166,6 @@ def list_etcd_members(
     StepFailed
         There is no route to the node, or it is unresponsive and `require_response` is set.
     """
-    from meshlab.live.talos.errors import TalosError
-
     try:
         with context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client:
             return client.etcd_member_list(query_local=True)
@@ -160,8 +179,6 @@ def list_etcd_members(
 
 def has_nospace_alarm(context: OperationContext, address: str) -> bool:
     """Return whether a node's etcd is known to refuse writes because it is full."""
-    from meshlab.live.talos.errors import TalosError
-
     with translate_talos_errors("reading etcd's alarms"):
         try:
             with context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client:
@@ -241,12 +258,7 @@ def read_etcd_membership(
 
 def read_kubespan_status(context: OperationContext, address: str) -> tuple[int, float]:
     """Return the number of a machine's KubeSpan peers that are up, and the Unix time of the latest handshake."""
-    from meshlab.live.talos.resources import KUBESPAN_PEER_STATUS
-
-    with (
-        translate_talos_errors("checking KubeSpan"),
-        context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
-    ):
+    with probe_talos(context, address, "checking KubeSpan") as client:
         peers = client.list(KUBESPAN_PEER_STATUS)
     connected_peers = [peer for peer in peers if str(peer.data.get("state", "")) == "up"]
     return len(connected_peers), max((_get_handshake_time(peer) for peer in connected_peers), default=0.0)

@@ -4,11 +4,14 @@
 Talos reports its etcd service as "Preparing" while that has no data, and waits to be bootstrapped or to join.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
+from meshlab.live.kubeconfig import Kubeconfig as Credentials
+from meshlab.live.talos.errors import TalosError
+from meshlab.live.talos.pki import get_imminent_expiry
 from meshlab.live.talos.system_volumes import list_runtime_partitions
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
@@ -23,11 +26,12 @@ from meshlab.provision.systems.interface import Operation, WaitOperation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import DATA_READ_PERMISSIONS, Permission
 from meshlab.provision.systems.talos.calls import (
-    PROBE_TIMEOUT_S,
+    change_talos,
     find_member,
     format_member_id,
     get_peer_hosts,
     list_etcd_members,
+    probe_talos,
     read_etcd_state,
     read_kubespan_status,
     translate_talos_errors,
@@ -123,12 +127,7 @@ class BootstrapEtcd(Operation):
         raise StepFailed("etcd lists no members but is not awaiting bootstrap: " + str(states), "retry")
 
     def perform(self, context: OperationContext) -> Result:
-        from meshlab.live.talos.errors import TalosError
-
-        with (
-            translate_talos_errors(self.step.title, mutating=True),
-            context.connections.talos(self.address) as client,
-        ):
+        with change_talos(context, self.address, self.step.title) as client:
             try:
                 client.bootstrap()
             except TalosError as error:
@@ -199,18 +198,13 @@ class WaitForEtcdVoters(WaitOperation):
             ids_by_node[address] = frozenset(member.id for member in members)
         if len(set(ids_by_node.values())) > 1:
             return Absent("the control-plane nodes disagree on etcd membership")
-        with (
-            translate_talos_errors(self.step.title),
-            context.connections.talos(next(iter(ids_by_node)), timeout_s=PROBE_TIMEOUT_S) as client,
-        ):
+        with probe_talos(context, next(iter(ids_by_node)), self.step.title) as client:
             leader = int(client.etcd_status().leader)
         return Found.with_details(voters=expected_count) if leader else Absent("etcd has no leader yet")
 
 
 def diff_client_certificate_expiry(certificate: str) -> tuple[FieldDiff, ...]:
     """Return a renewal diff if a certificate has expired or expires within a month."""
-    from meshlab.live.talos.pki import get_imminent_expiry
-
     expiry_date = get_imminent_expiry(certificate)
     if not expiry_date:
         return ()
@@ -284,10 +278,7 @@ class RemoveEtcdMember(Operation):
     def _remove_member(self, context: OperationContext, peer_address: str, member: Any) -> Result:
         if member is None:
             return Result()
-        with (
-            translate_talos_errors(self.step.title, mutating=True),
-            context.connections.talos(peer_address) as client,
-        ):
+        with change_talos(context, peer_address, self.step.title) as client:
             client.etcd_remove_member(member.id)
         return Result(details={"member": format_member_id(member)})
 
@@ -318,15 +309,9 @@ class RejoinEtcd(RemoveEtcdMember):
                 return Result(details={"member": format_member_id(member)})
             # Remove the member first, so that it cannot be promoted between the check and the wipe.
             self._remove_member(context, peer_address, member)
-            with (
-                translate_talos_errors(self.step.title, mutating=True),
-                context.connections.talos(address) as client,
-            ):
+            with change_talos(context, address, self.step.title) as client:
                 client.reset(graceful=False, reboot=True, wipe=list_runtime_partitions(client))
-        timeout_s = context.target.timeouts.machine_running
-        return context.wait_until(
-            lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s, self.step.title
-        )
+        return self.wait_for_probe(context, context.target.timeouts.machine_running)
 
 
 @dataclass(kw_only=True)
@@ -348,8 +333,6 @@ class FetchKubeconfig(Operation):
         export.commands.append(f"talosctl --talosconfig=talosconfig kubeconfig --nodes {self.address}")
 
     def probe(self, context: OperationContext) -> Probe:
-        from meshlab.live.kubeconfig import Kubeconfig as Credentials
-
         stored = context.secret_store.get(KUBECONFIG)
         if stored is None:
             return Absent()
@@ -365,19 +348,7 @@ class FetchKubeconfig(Operation):
                 context.secret_store.put(KUBECONFIG, client.kubeconfig(), replace=True)
             return Found(Result(stored_secret=KUBECONFIG))
 
-        return context.wait_until(
-            lambda: tolerate_transient_errors(fetch), context.target.timeouts.kubernetes_api, self.step.title
-        )
-
-
-def tolerate_transient_errors(check: Callable[[], Probe]) -> Probe:
-    """Call `check`, and turn a retryable failure into `Absent` so that the surrounding wait continues."""
-    try:
-        return check()
-    except StepFailed as error:
-        if error.reaction in ("stop", "needs-you"):
-            raise
-        return Absent(str(error))
+        return self.poll(context, fetch, context.target.timeouts.kubernetes_api)
 
 
 @dataclass(kw_only=True)

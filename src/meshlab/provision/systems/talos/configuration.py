@@ -15,7 +15,10 @@ from typing import Any
 
 from meshlab.live.registry_auth import with_registry_auth
 from meshlab.live.secret import Secret
+from meshlab.live.talos.config_view import ConfigView
+from meshlab.live.talos.machine_config import generate_machine_config
 from meshlab.live.talos.patch import parse_documents
+from meshlab.live.talos.pki import compute_fingerprints
 from meshlab.live.talos.resources import MACHINE_STATUS, VOLUME_STATUS
 from meshlab.live.talos.setting_effects import SettingEffect
 from meshlab.live.talos.system_volumes import list_runtime_partitions
@@ -39,14 +42,14 @@ from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, Step
 from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.talos import exporting
 from meshlab.provision.systems.talos.calls import (
-    PROBE_TIMEOUT_S,
     MachineOperation,
     VersionReply,
+    change_talos,
     explain_unreachable,
+    probe_talos,
     query_version,
     translate_talos_errors,
 )
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 from meshlab.provision.systems.talos.config_drift import (
     applies_in_place,
     changes_network,
@@ -146,10 +149,7 @@ class ResetMachine(MachineOperation):
                 if not reset_requested:
                     if is_installing(context, address):  # there are no partitions to reset yet
                         return Absent(f"Talos is being installed on {address}", _INSTALL_HINT)
-                    with (
-                        translate_talos_errors(self.step.title, mutating=True),
-                        context.connections.talos(address) as client,
-                    ):
+                    with change_talos(context, address, self.step.title) as client:
                         client.reset(
                             graceful=False, reboot=True, wipe=("STATE", *list_runtime_partitions(client))
                         )
@@ -232,8 +232,6 @@ class ApplyConfiguration(MachineOperation):
 
     def generate_config(self, context: OperationContext) -> Secret[str]:
         """Return the machine config that the step applies, including its secrets."""
-        from meshlab.live.talos.machine_config import generate_machine_config
-
         config = generate_machine_config(
             context.connections.talos_secrets,
             self.cluster.to_talos(),
@@ -296,11 +294,7 @@ class ApplyConfiguration(MachineOperation):
             notice = self._describe_delay(diffs, is_staged)
         elif self.may_reboot and not isinstance(reboot.probe(context), Found):
             reboot.perform(context)  # An interrupted attempt has only staged the config.
-        result = context.wait_until(
-            lambda: tolerate_transient_errors(lambda: self.probe(context)),
-            timeouts.machine_running,
-            self.step.title,
-        )
+        result = self.wait_for_probe(context, timeouts.machine_running)
         return result.merge(notice)
 
     def _require_same_install_disk(self, context: OperationContext, diffs: Sequence[FieldDiff]) -> None:
@@ -356,10 +350,9 @@ class ApplyConfiguration(MachineOperation):
         guard_disks(context, self.node.without_volumes(), disks)
         guard_data_disks(context, self.node, disks)
         register_schematic(context, self.node.schematic_extensions)
-        with (
-            translate_talos_errors(self.step.title, mutating=True),
-            context.connections.talos(address, maintenance=True, fingerprint=fingerprint) as client,
-        ):
+        with change_talos(
+            context, address, self.step.title, maintenance=True, fingerprint=fingerprint
+        ) as client:
             client.apply_configuration(self.generate_config(context))
 
     def _reconfigure(self, context: OperationContext, diffs: Sequence[FieldDiff]) -> bool:
@@ -386,10 +379,7 @@ class ApplyConfiguration(MachineOperation):
         reboots_in_rollout = bool(self.may_reboot)
         needs_reboot = any(edit.reboots for edit in diffs) and not self._in_place
         is_staged = reboots_in_rollout or needs_reboot
-        with (
-            translate_talos_errors(self.step.title, mutating=True),
-            context.connections.talos(address) as client,
-        ):
+        with change_talos(context, address, self.step.title) as client:
             client.apply_configuration(config, mode="staged" if is_staged else "no-reboot")
         if reboots_in_rollout or (needs_reboot and self.node.role != "worker"):
             TrackedReboot(self.step, address).perform(context)
@@ -410,10 +400,7 @@ def _probe_config(context: OperationContext, address: str, probe_configured: Cal
 
 def is_installing(context: OperationContext, address: str) -> bool:
     """Return whether a machine that accepts the cluster's certificate holds its configuration only in memory."""
-    with (
-        translate_talos_errors("checking the installation"),
-        context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
-    ):
+    with probe_talos(context, address, "checking the installation") as client:
         state: Any = next(
             (resource.data for resource in client.list(VOLUME_STATUS) if resource.id == "STATE"), {}
         )
@@ -424,9 +411,6 @@ def is_installing(context: OperationContext, address: str) -> bool:
 
 def require_known_cas(context: OperationContext, address: str, config: Secret[str]) -> None:
     """Refuse to reconfigure a machine whose issuing CA is not in the store: another copy has rotated it."""
-    from meshlab.live.talos.config_view import ConfigView
-    from meshlab.live.talos.pki import compute_fingerprints
-
     view = ConfigView(parse_documents(config.reveal()))
     bundle = context.connections.talos_secrets
     known = compute_fingerprints(bundle.get_trusted_cas("os") + bundle.get_trusted_cas("kubernetes"))

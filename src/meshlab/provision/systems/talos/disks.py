@@ -23,7 +23,10 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
 from meshlab.provision.systems.talos import layout
-from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, MachineOperation, translate_talos_errors
+from meshlab.provision.systems.talos.calls import (
+    MachineOperation,
+    probe_talos,
+)
 from meshlab.provision.systems.talos.layout import GIB
 from meshlab.provision.systems.talos.layout import build_disk_settings as build_disk_settings
 
@@ -41,19 +44,13 @@ class OccupiedDisk(CheckResult):
 
 def read_maintenance_disks(context: OperationContext, address: str) -> tuple[BlockDevice, ...]:
     """Read the disks of a machine in maintenance mode, without Omni."""
-    with (
-        translate_talos_errors(f"reading the disks of {address}"),
-        context.connections.talos(address, maintenance=True, timeout_s=PROBE_TIMEOUT_S) as client,
-    ):
+    with probe_talos(context, address, f"reading the disks of {address}", maintenance=True) as client:
         return read_disks(client)
 
 
 def read_member_disks(context: OperationContext, address: str) -> tuple[BlockDevice, ...]:
     """Read the disks of a configured machine."""
-    with (
-        translate_talos_errors(f"reading the disks of {address}"),
-        context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
-    ):
+    with probe_talos(context, address, f"reading the disks of {address}") as client:
         return read_disks(client)
 
 
@@ -285,10 +282,7 @@ NOT_CONFIGURED = "has not been created yet"
 
 def describe_unready_volumes(context: OperationContext, address: str, names: Sequence[str]) -> list[str]:
     """Describe each of a configured machine's user volumes that is not ready, with the error from Talos."""
-    with (
-        translate_talos_errors("checking volumes"),
-        context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
-    ):
+    with probe_talos(context, address, "checking volumes") as client:
         statuses = {resource.id: resource.data for resource in client.list(VOLUME_STATUS)}
     problems = []
     for name in names:

@@ -2,7 +2,11 @@
 
 from collections.abc import Sequence
 
+from meshlab.live.aws.compute import get_console_output
+from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.errors import NoRouteError
+from meshlab.live.talos.errors import TalosError
+from meshlab.live.talos.fingerprint import parse_console_fingerprint
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
 from meshlab.provision.systems.results import MachineResult
@@ -11,8 +15,6 @@ from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S
 
 def read_fingerprint(context: OperationContext, address: str) -> str:
     """Return the fingerprint that the target file states, or else that of the machine in maintenance mode, if any."""
-    from meshlab.live.talos.errors import TalosError
-
     if stated := context.target.fingerprints.get(address):
         return stated
     try:
@@ -67,10 +69,6 @@ def resolve_fingerprint(
 
 
 def _read_console_fingerprint(context: OperationContext, instance: str, address: str) -> Probe:
-    from meshlab.live.aws.compute import get_console_output
-    from meshlab.live.aws.errors import AwsError, ErrorKind
-    from meshlab.live.talos.fingerprint import parse_console_fingerprint
-
     hint = f"you can set the certificate fingerprint of {address} under `fingerprints` in the target file"
     try:
         text = get_console_output(context.connections.aws, instance)

@@ -8,12 +8,17 @@ from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos.config_schema.minors import LEGACY_INSTALLER, get_default_installer
 from meshlab.live.talos.config_text import with_scalar
+from meshlab.live.talos.config_view import ConfigView
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, MachineOperation, translate_talos_errors
+from meshlab.provision.systems.talos.calls import (
+    MachineOperation,
+    probe_talos,
+    translate_talos_errors,
+)
 
 INSTALLER_IMAGE_PATH = "machine.install.image"
 
@@ -39,10 +44,7 @@ class ImageVersion(MachineOperation):
     image: str = ""
 
     def probe(self, context: OperationContext) -> Probe:
-        with (
-            translate_talos_errors(self.step.title),
-            self.connect(context, timeout_s=PROBE_TIMEOUT_S) as client,
-        ):
+        with probe_talos(context, self.address, self.step.title) as client:
             image = read_config_value(client, self.config_path)
         desired = self._get_desired_image(image)
         if not image and self.config_path == INSTALLER_IMAGE_PATH:
@@ -77,8 +79,6 @@ class ImageVersion(MachineOperation):
 
 def read_config_value(client: Any, path: str, config: Secret[str] | None = None) -> str:
     """Return the value at a dotted path of the machine config; empty if it is not set."""
-    from meshlab.live.talos.config_view import ConfigView
-
     text = config or client.machine_configuration()
     documents = [document for document in yaml_text.load_all(text.reveal()) if document]
     return str(ConfigView(documents).get_value(path) or "")

@@ -28,7 +28,10 @@ from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.outcome import Found, Probe, StepFailed
-from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, MachineOperation, translate_talos_errors
+from meshlab.provision.systems.talos.calls import (
+    MachineOperation,
+    probe_talos,
+)
 from meshlab.provision.systems.talos.images import (
     INSTALLER_IMAGE_PATH,
     read_config_value,
@@ -216,10 +219,7 @@ class VerifyExtensions(MachineOperation, WaitOperation):
     extension_names: list[str] = setting(key="names")
 
     def check(self, context: OperationContext) -> Probe:
-        with (
-            translate_talos_errors(self.step.title),
-            self.connect(context, timeout_s=PROBE_TIMEOUT_S) as client,
-        ):
+        with probe_talos(context, self.address, self.step.title) as client:
             running = read_extensions(client)
         schematic = self.schematic
         missing = sorted(set(self.extension_names) - set(running.names))

@@ -14,8 +14,13 @@ from meshlab.provision.plan.traits import Trait
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, MachineOperation, translate_talos_errors
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+from meshlab.provision.systems.retries import tolerate_transient_errors
+from meshlab.provision.systems.talos.calls import (
+    MachineOperation,
+    change_talos,
+    probe_talos,
+    translate_talos_errors,
+)
 from meshlab.provision.systems.talos.installer import Installation, VerifyExtensions, register_schematic
 
 # Journal notes for the boot ID before a reboot, and for a rollback. Existing journals contain them: do not reword.
@@ -44,10 +49,7 @@ class TrackedReboot:
     def perform(self, context: OperationContext, trigger: Callable[[Any], None] = _request_reboot) -> Result:
         """Call `trigger` with a Talos client, and wait until the machine reports another boot ID."""
         old_boot_id = self.record_boot_id(context)
-        with (
-            translate_talos_errors(self.step.title, mutating=True),
-            context.connections.talos(self.address) as client,
-        ):
+        with change_talos(context, self.address, self.step.title) as client:
             trigger(client)
         started_at = time.monotonic()
         result = context.wait_until(
@@ -59,10 +61,7 @@ class TrackedReboot:
         return result.merge(Result(details={"away_s": downtime_s}))
 
     def read_boot_id(self, context: OperationContext) -> str:
-        with (
-            translate_talos_errors(self.step.title),
-            context.connections.talos(self.address, timeout_s=PROBE_TIMEOUT_S) as client,
-        ):
+        with probe_talos(context, self.address, self.step.title) as client:
             return str(client.boot_id())
 
     def record_boot_id(self, context: OperationContext) -> str:
@@ -128,10 +127,7 @@ class _UpgradePhase(MachineOperation):
     new_schematic: str | None = None
 
     def _read_running_version(self, context: OperationContext) -> str:
-        with (
-            translate_talos_errors(self.step.title),
-            self.connect(context, timeout_s=PROBE_TIMEOUT_S) as client,
-        ):
+        with probe_talos(context, self.address, self.step.title) as client:
             return str(client.talos_version())
 
     def _is_upgraded(self, context: OperationContext, running_version: str) -> bool:
@@ -139,10 +135,7 @@ class _UpgradePhase(MachineOperation):
             return False
         if self.new_schematic is None:
             return True
-        with (
-            translate_talos_errors(self.step.title),
-            self.connect(context, timeout_s=PROBE_TIMEOUT_S) as client,
-        ):
+        with probe_talos(context, self.address, self.step.title) as client:
             return read_extensions(client).schematic == self.new_schematic
 
     def _select_installer(self, client: Any) -> str:
@@ -230,10 +223,7 @@ class ForfeitEtcdLeadership(MachineOperation):
     destroys = Destroys.NOTHING
 
     def probe(self, context: OperationContext) -> Probe:
-        with (
-            translate_talos_errors(self.step.title),
-            self.connect(context, timeout_s=PROBE_TIMEOUT_S) as client,
-        ):
+        with probe_talos(context, self.address, self.step.title) as client:
             status = client.etcd_status()
             if len(client.etcd_member_list(query_local=True)) == 1:
                 return Found(Result(message="etcd has no other member"))

@@ -10,8 +10,8 @@ from meshlab.live.talos.patch import parse_documents
 from meshlab.live.talos.resources import MACHINE_STATUS
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
-from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+from meshlab.provision.systems.retries import tolerate_transient_errors
+from meshlab.provision.systems.talos.calls import probe_talos, translate_talos_errors
 
 _SETTLE_POLLS = 4
 """Polling intervals between a network change and its first check: 20 s on a real target."""
@@ -70,10 +70,7 @@ def _build_trial(config: Secret[str], live: Secret[str]) -> Secret[str]:
 
 def _check_machine(context: OperationContext, address: str, must_be_ready: bool) -> Probe:
     """Check over a new connection, since a firewall rule does not close an established one."""
-    with (
-        translate_talos_errors("checking the machine"),
-        context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
-    ):
+    with probe_talos(context, address, "checking the machine") as client:
         statuses = [resource.data["status"] for resource in client.list(MACHINE_STATUS)]
     if not must_be_ready or any(status["ready"] for status in statuses):
         return Found()

@@ -2,14 +2,14 @@
 
 from collections.abc import Iterator
 
+from meshlab.live.talos.resources import MACHINE_STATUS
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import VerificationResult, VerificationSubject, verify_versions
 from meshlab.provision.systems.talos.calls import (
-    PROBE_TIMEOUT_S,
     list_etcd_members,
+    probe_talos,
     query_version,
     read_kubespan_status,
-    translate_talos_errors,
 )
 
 _STAGE_RUNNING = 4
@@ -32,10 +32,7 @@ def check_etcd_quorum(
     )
     leaders = set()
     for node in subject.control_plane_nodes:
-        with (
-            translate_talos_errors("etcd status"),
-            context.connections.talos(node["address"], timeout_s=PROBE_TIMEOUT_S) as client,
-        ):
+        with probe_talos(context, node["address"], "etcd status") as client:
             leaders.add(int(client.etcd_status().leader))
     yield VerificationResult(
         "all etcd members follow one leader",
@@ -95,12 +92,7 @@ def check_machines_ready(
 
 
 def _read_unready_reason(context: OperationContext, address: str) -> str:
-    from meshlab.live.talos.resources import MACHINE_STATUS
-
-    with (
-        translate_talos_errors("machine status"),
-        context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
-    ):
+    with probe_talos(context, address, "machine status") as client:
         spec = client.get(MACHINE_STATUS, "machine").spec
     unmet = ", ".join(f"{condition.name} ({condition.reason})" for condition in spec.status.unmet_conditions)
     if spec.stage != _STAGE_RUNNING:

@@ -7,6 +7,8 @@ Sources: openbao and hashicorp/vault, documentation of the ``tcp`` listener: ``t
 import ssl
 from dataclasses import dataclass
 
+from meshlab.live.kubernetes import KubernetesError
+from meshlab.live.talos.pki import expiry, load_certificate
 from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
@@ -21,7 +23,6 @@ from meshlab.provision.systems.kubernetes.secrets import (
 )
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes, allow_pod_streams
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 from meshlab.provision.systems.vault.operations import WaitsOnVault
 
 CONTAINER = "vault"
@@ -49,8 +50,6 @@ class ReloadVaultCertificate(WaitsOnVault):
         """Add nothing: a new pod has the latest certificate, and the README has the renewal."""
 
     def probe(self, context: OperationContext) -> Probe:
-        from meshlab.live.talos.pki import expiry
-
         stored_pem = _get_stored_certificate(context)
         served_pem = self._fetch_served_certificate(context)
         if not served_pem:
@@ -72,7 +71,6 @@ class ReloadVaultCertificate(WaitsOnVault):
 
     def _fetch_served_certificate(self, context: OperationContext) -> str:
         """Return the certificate that the pod presents; empty if the pod is missing or not running yet."""
-        from meshlab.live.kubernetes import KubernetesError
         from meshlab.live.kubernetes_streams import fetch_pod_certificate
 
         with translate_kubernetes_errors(self.step.title):
@@ -86,7 +84,6 @@ class ReloadVaultCertificate(WaitsOnVault):
 
     def perform(self, context: OperationContext) -> Result:
         from meshlab.live.kubernetes_streams import run
-        from meshlab.live.talos.pki import expiry, load_certificate
 
         pod = self.pods[0]
         api = context.connections.kubernetes
@@ -120,7 +117,7 @@ class ReloadVaultCertificate(WaitsOnVault):
             return Absent(f"sent SIGHUP to {pod} to reload its certificate")
 
         timeout_s = context.target.timeouts.pods_running
-        return self.wait_until(context, lambda: tolerate_transient_errors(reload_if_outdated), timeout_s)
+        return self.poll(context, reload_if_outdated, timeout_s)
 
 
 def _get_stored_certificate(context: OperationContext) -> str:

@@ -5,12 +5,13 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from dataclasses import dataclass
+from typing import Any
 
 from meshlab.live.secret import Secret
+from meshlab.live.talos.pki import compute_fingerprints
+from meshlab.live.vault import VaultClient
 from meshlab.provision.manifests import vault as manifests
-from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.settings import setting
@@ -36,9 +37,6 @@ from meshlab.provision.systems.vault.operations import (
     connect_to_active,
     translate_vault_errors,
 )
-
-if TYPE_CHECKING:
-    from meshlab.live.vault import VaultClient
 
 
 @dataclass(kw_only=True)
@@ -332,8 +330,6 @@ class KubernetesAuth(ConfigureVault):
         return "kubernetes/" in client.auth_methods() and bool(client.find(role))
 
     def find_differences(self, client: VaultClient, context: OperationContext) -> Iterator[FieldDiff]:
-        from meshlab.live.talos.pki import compute_fingerprints
-
         trusted = compute_fingerprints(
             str(client.read("auth/kubernetes/config").get("kubernetes_ca_cert") or "")
         )
@@ -366,10 +362,8 @@ class RevokeRoot(VaultOperation):
     """Revoke the root token, leaving only the configured auth methods."""
 
     name = "vault.revoke-root"
+    always_erases = ("Vault's root token",)
     destroys = Destroys.KEYS
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), erases=("Vault's root token",))
 
     def probe(self, context: OperationContext) -> Probe:
         return Found() if ROOT_REVOKED in context.secret_store else Absent("the root token is still valid")

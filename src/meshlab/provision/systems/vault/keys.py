@@ -12,19 +12,17 @@ import json
 import re
 import time
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.base.errors import InputError
 from meshlab.base.parsing import read_text
 from meshlab.live.clients import BOUND_VAULT_TOKEN
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
+from meshlab.live.vault import InitKeys
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.snapshot_store import is_scheduled, parse_snapshot_time
 from meshlab.provision.systems.outcome import StepFailed
-
-if TYPE_CHECKING:
-    from meshlab.live.vault import InitKeys
 
 INIT_REPLY = "vault init reply"
 """The entry with the raw init response, the only copy of the keys. Later key sets use the same format."""
@@ -194,8 +192,6 @@ def _load_json(store: SecretStore, name: str) -> dict[str, Any]:
 
 
 def _load_key_set(store: SecretStore, name: str) -> InitKeys:
-    from meshlab.live.vault import InitKeys
-
     return InitKeys.parse(store.require(name))
 
 

@@ -6,9 +6,10 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
+from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.secret import Secret
+from meshlab.live.vault import Autopilot, Health, VaultClient, VaultError, VaultForbidden
 from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
@@ -34,11 +35,7 @@ from meshlab.provision.systems.permissions import (
     allow_pod_streams,
     allow_vault,
 )
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 from meshlab.provision.systems.vault import keys
-
-if TYPE_CHECKING:
-    from meshlab.live.vault import Autopilot, Health, VaultClient
 
 UNFINISHED_MIGRATION_MESSAGE = (
     "a Vault seal migration is unfinished: complete it with `meshlab apply --migrate-seal`"
@@ -62,9 +59,6 @@ class RequestDenied(StepFailed):
 @contextmanager
 def translate_vault_errors(activity: str) -> Iterator[None]:
     """Convert Vault and port-forward errors into a `StepFailed` with the appropriate reaction."""
-    from meshlab.live.kubernetes import KubernetesError
-    from meshlab.live.vault import VaultError, VaultForbidden
-
     reactions: dict[str, Reaction] = {
         "unreachable": "retry",
         "sealed": "retry",
@@ -268,8 +262,6 @@ def submit_unseal_keys(client: VaultClient, share_sets: Sequence[Sequence[Secret
 
     A hint is added to the misleading cipher error of a pod without data (vault issue 25360).
     """
-    from meshlab.live.vault import VaultError
-
     status = client.health()
     if status.initialized and not status.sealed:
         return True
@@ -339,9 +331,7 @@ class RestartVaultPod(WaitsOnVault):
                 return Absent(f"{pod} has not restarted yet")
             return Found.with_details(code=fetch_health(context, pod).code)
 
-        return self.wait_until(
-            context, lambda: tolerate_transient_errors(check_restarted), context.target.timeouts.pods_running
-        )
+        return self.poll(context, check_restarted, context.target.timeouts.pods_running)
 
 
 @dataclass(kw_only=True)

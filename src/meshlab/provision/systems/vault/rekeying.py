@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from dataclasses import dataclass
 
 from meshlab.live.secret import Secret
-from meshlab.provision.plan.declaration import Declaration
+from meshlab.live.vault import VaultError
+from meshlab.live.vault.rekeying import RECOVERY_REKEY_PATHS, UNSEAL_REKEY_PATHS, RekeyClient
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems.context import OperationContext
@@ -20,9 +20,6 @@ from meshlab.provision.systems.vault.operations import (
     translate_vault_errors,
 )
 
-if TYPE_CHECKING:
-    from meshlab.live.vault.rekeying import RekeyClient
-
 
 @dataclass(kw_only=True)
 class Rekey(VaultOperation):
@@ -34,19 +31,15 @@ class Rekey(VaultOperation):
     """
 
     name = "vault.rekey"
+    always_erases = ("Vault's current key shares",)
     repeatable = True
     destroys = Destroys.KEYS
 
     shares: int
     threshold: int
 
-    def declare(self) -> Declaration:
-        return replace(super().declare(), erases=("Vault's current key shares",))
-
     def permissions(self) -> set[Permission]:
         """Cover the paths of Vault and OpenBao and of both seal types, which are only detected at run time."""
-        from meshlab.live.vault.rekeying import RECOVERY_REKEY_PATHS, UNSEAL_REKEY_PATHS
-
         calls = {"init": "read update delete sudo", "update": "update sudo", "verify": "read update sudo"}
         paths = (*UNSEAL_REKEY_PATHS, *RECOVERY_REKEY_PATHS)
         permissions = super().permissions()
@@ -59,9 +52,6 @@ class Rekey(VaultOperation):
         return Absent()  # always rekey
 
     def perform(self, context: OperationContext) -> Result:
-        from meshlab.live.vault import VaultError
-        from meshlab.live.vault.rekeying import RekeyClient
-
         store = context.secret_store
         store.verify_writable()
         with connect_to_active(context, self.pods) as client, translate_vault_errors(self.step.title):
@@ -124,11 +114,8 @@ class Rekey(VaultOperation):
         """Return whether the journal has an earlier attempt that did not complete."""
         if context.journal is None:
             return False
-        generation = context.journal.read_generation()
         open_intents = 0
-        for row in context.journal.records():
-            if row.step != self.step.id or row.life != generation:
-                continue
+        for row in context.journal.read_step_history(self.step.id):
             if row.kind in COMPLETION_KINDS:
                 open_intents = 0
             elif row.kind is RecordKind.INTENT:
@@ -138,8 +125,6 @@ class Rekey(VaultOperation):
 
 def _try_verification(rekey: RekeyClient, shares: Sequence[Secret[str]]) -> bool:
     """Submit shares to a rekey that awaits verification, and return whether Vault accepts them."""
-    from meshlab.live.vault import VaultError
-
     try:
         rekey.verify_keys(shares)
     except VaultError as error:

@@ -5,13 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import datetime
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from meshlab.live.vault import VaultClient, VaultError, VaultForbidden
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.systems.permissions import allow_vault
-
-if TYPE_CHECKING:
-    from meshlab.live.vault import VaultClient
 
 MAX_CHECKED_SECRETS = 1000
 """Each secret takes one request."""
@@ -29,8 +27,6 @@ def find_changes_since(client: VaultClient, taken_at: datetime) -> tuple[FieldDi
 
     Only KV version 2 records modification times, so any other engine is listed as a whole.
     """
-    from meshlab.live.vault import VaultForbidden
-
     snapshot_contents = f"contents as of {taken_at:%Y-%m-%d %H:%M:%S} UTC"
     mounts = {
         path: mount
@@ -73,8 +69,6 @@ def find_changes_since(client: VaultClient, taken_at: datetime) -> tuple[FieldDi
 
 def _walk_secrets(client: VaultClient, folder: str, denied: list[str]) -> Iterator[str]:
     """Yield the paths of all secrets below a folder. Folders that the token cannot list are added to `denied`."""
-    from meshlab.live.vault import VaultError, VaultForbidden
-
     try:
         listing: dict[str, Any] = client.read(f"{folder}?list=true")
     except VaultForbidden:

@@ -5,9 +5,10 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from meshlab.base.units import humanize_duration
+from meshlab.live.kubernetes import KubernetesError
+from meshlab.live.vault import VaultClient
 from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.connections import VAULT_AUTHORITY
@@ -29,9 +30,6 @@ from meshlab.provision.systems.vault.configuration import (
     format_policy_command,
 )
 from meshlab.provision.systems.vault.operations import SYSTEMS_CALLED
-
-if TYPE_CHECKING:
-    from meshlab.live.vault import VaultClient
 
 ROLE_PATH = "auth/keeper/certs/snapshots"
 """The role of the certificate auth method, mounted at `keeper/`, with which the snapshot script logs in."""
@@ -146,8 +144,6 @@ class WaitForSnapshots(PodWatchingOperation, WaitOperation):
         return Found.with_details(newest=newest)
 
     def _read_latest_record(self, context: OperationContext, pod: str) -> str:
-        from meshlab.live.kubernetes import KubernetesError
-
         with translate_kubernetes_errors(self.step.title):
             try:
                 output = _run_in_pod(context, pod, "cat", LATEST_SNAPSHOT_FILE)

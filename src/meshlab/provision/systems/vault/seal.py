@@ -6,17 +6,14 @@ The seal protects Vault's root key: either Shamir key shares or AWS KMS auto-uns
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from meshlab.live.checks import CheckResult
+from meshlab.live.vault import Seal, VaultClient
 from meshlab.model import Workload
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.context import OperationContext
 from meshlab.review.compatibility import lacks_kms_seal, parse_image
 from meshlab.review.vault import find_auto_unseal_obstacle
-
-if TYPE_CHECKING:
-    from meshlab.live.vault import Seal, VaultClient
 
 
 def read_seal(context: OperationContext, client: VaultClient) -> Seal:

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.live.secret import Secret
+from meshlab.live.vault import Seal
 from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
@@ -21,7 +22,6 @@ from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_erro
 from meshlab.provision.systems.kubernetes.pod_failures import Pod
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes, allow_vault
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import (
     READ_AUTOPILOT_PERMISSIONS,
@@ -33,9 +33,6 @@ from meshlab.provision.systems.vault.operations import (
     translate_vault_errors,
 )
 from meshlab.provision.systems.vault.seal import read_seal
-
-if TYPE_CHECKING:
-    from meshlab.live.vault import Seal
 
 _REPLICATION_TEST_PATH = "cubbyhole/meshlab-follows"
 """The path of a test write that standbys must replicate."""
@@ -119,9 +116,7 @@ class RestartForSealMigration(WaitsOnVault):
                 return Absent(f"{self.pod} has not restarted yet")
             return self._check_responding(context)
 
-        self.wait_until(
-            context, lambda: tolerate_transient_errors(check_restarted), context.target.timeouts.pods_running
-        )
+        self.poll(context, check_restarted, context.target.timeouts.pods_running)
         self._wait_for_replication(context, [self.pod])
         return Result()
 
@@ -201,9 +196,7 @@ class RestartForSealMigration(WaitsOnVault):
         self._wait(context, check_replicated)
 
     def _wait(self, context: OperationContext, check: Callable[[], Probe]) -> None:
-        self.wait_until(
-            context, lambda: tolerate_transient_errors(check), context.target.timeouts.vault_voters
-        )
+        self.poll(context, check, context.target.timeouts.vault_voters)
 
 
 def _try_unseal(context: OperationContext, pod: str, target_seal: str) -> str:

@@ -6,12 +6,13 @@ fingerprint of the key set that unseals it.
 
 import hashlib
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from meshlab.base.units import humanize_bytes
 from meshlab.live.secret import Secret
-from meshlab.provision.plan.declaration import Declaration
+from meshlab.live.vault import InitKeys, VaultError
+from meshlab.live.vault.archive import NotASnapshot, verify_snapshot
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.traits import Trait
@@ -20,7 +21,6 @@ from meshlab.provision.systems.interface import ActionOperation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_vault
 from meshlab.provision.systems.results import SnapshotResult
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snapshot_store, read_chunks
 from meshlab.provision.systems.vault import keys, tokens
 from meshlab.provision.systems.vault.operations import (
@@ -66,8 +66,6 @@ class SaveVaultSnapshot(VaultOperation):
         return Absent()  # always take a new snapshot
 
     def perform(self, context: OperationContext) -> Result:
-        from meshlab.live.vault.archive import NotASnapshot, verify_snapshot
-
         store = open_snapshot_store(context)
         timestamp = store.choose_timestamp()
         name = f"vault-{timestamp}-{keys.fingerprint_keys(keys.get_current_keys(context.secret_store))}"
@@ -93,15 +91,13 @@ class RestoreVaultSnapshot(ActionOperation, VaultOperation):
     """
 
     name = "vault.restore"
+    always_erases = ("everything written to Vault after the snapshot",)
     repeatable = True
     destroys = Destroys.LATER_WRITES
 
     snapshot_name: str = setting(key="copy", default="")
     file: str = setting(default="")
     sha256: str = setting(default="")
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), erases=("everything written to Vault after the snapshot",))
 
     def permissions(self) -> set[Permission]:
         paths = ("sys/storage/raft/snapshot", "sys/storage/raft/snapshot-force")
@@ -142,8 +138,6 @@ class RestoreVaultSnapshot(ActionOperation, VaultOperation):
 
     def _restore_with_temporary_keys(self, context: OperationContext) -> None:
         """Restore into the newly initialised Vault. If it rejects the temporary keys, the restore already happened."""
-        from meshlab.live.vault import InitKeys, VaultError
-
         pod = self.pods[0]
         temporary_keys = InitKeys.parse(context.secret_store.require(TEMPORARY_KEYS))
 
@@ -158,11 +152,7 @@ class RestoreVaultSnapshot(ActionOperation, VaultOperation):
                     raise
                 return Found() if client.health().active else Absent(f"{pod} is not the leader yet")
 
-        context.wait_until(
-            lambda: tolerate_transient_errors(unseal_and_check_leader),
-            context.target.timeouts.vault_voters,
-            self.step.title,
-        )
+        self.poll(context, unseal_and_check_leader, context.target.timeouts.vault_voters)
         if not temporary_keys.unseal_keys:
             self._wait_until_joined(context)
         with (
@@ -185,12 +175,10 @@ class RestoreVaultSnapshot(ActionOperation, VaultOperation):
             return Absent(f"waiting for {', '.join(sealed)} to join") if sealed else Found()
 
         timeout_s = context.target.timeouts.vault_voters
-        context.wait_until(lambda: tolerate_transient_errors(check), timeout_s, self.step.title)
+        self.poll(context, check, timeout_s)
 
     def _wait_until_rejected(self, context: OperationContext, temporary_token: Secret[str]) -> None:
         """Vault applies a snapshot after it has responded. A restart before that would leave the temporary data."""
-        from meshlab.live.vault import VaultError
-
         pod = self.pods[0]
 
         def check() -> Probe:
@@ -207,7 +195,7 @@ class RestoreVaultSnapshot(ActionOperation, VaultOperation):
             return Absent(f"{pod} has not applied the snapshot yet")
 
         timeout_s = context.target.timeouts.vault_voters
-        context.wait_until(lambda: tolerate_transient_errors(check), timeout_s, self.step.title)
+        self.poll(context, check, timeout_s)
 
     def _read_snapshot_chunks(self, context: OperationContext) -> Iterable[bytes]:
         if self.snapshot_name:

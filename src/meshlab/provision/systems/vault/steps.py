@@ -1,5 +1,7 @@
 """Plan steps for Vault, from its namespace to an unsealed and audited Raft cluster."""
 
+from collections.abc import Iterable
+
 from meshlab.model import RaftGroup, State, Workload
 from meshlab.model.chains import replicas as chain_replicas
 from meshlab.provision.manifests import kms_plugin, policies, storage, vault
@@ -215,6 +217,14 @@ def _add_snapshot_steps(builder: PlanBuilder, workload: Workload, audit_step: st
         needs=[permission_step],
         reads=(permission_step,),
     )
+
+
+def add_vault_voters_wait(
+    builder: PlanBuilder, step_id: str, pods: list[str], why: str, needs: Iterable[str]
+) -> str:
+    """Add a wait until all of these Vault pods are healthy voters."""
+    title = f"Wait for {len(pods)} Vault voters"
+    return builder.add(step_id, WaitForVaultVoters(pods=pods), title, why, VOTERS_DURATION, needs=needs)
 
 
 def add_vault_steps(builder: PlanBuilder, *, pinned: bool = False, first_directory: int = 1) -> None:

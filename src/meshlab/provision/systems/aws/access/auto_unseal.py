@@ -6,8 +6,11 @@ import json
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from meshlab.live.aws import keys
+from meshlab.live.aws.keys import IamEntity
+from meshlab.live.aws.session import AwsSession
 from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
@@ -26,10 +29,6 @@ from meshlab.provision.systems.aws.terraform import Expression, TerraformConfig,
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Result, StepFailed
 from meshlab.provision.systems.results import AwsResult
-
-if TYPE_CHECKING:
-    from meshlab.live.aws.keys import IamEntity
-    from meshlab.live.aws.session import AwsSession
 
 
 def get_unseal_resource_name(builder: PlanBuilder) -> str:
@@ -173,8 +172,6 @@ class SealRole(AwsOperation):
         return [resource for resource in self._find_role_and_profile(context) if resource.kind == "role"]
 
     def _find_role_and_profile(self, context: OperationContext) -> list[IamEntity]:
-        from meshlab.live.aws import keys
-
         return keys.find_role_and_profile(context.connections.aws, self.role_name)
 
     def classify(self, resource: Any, context: OperationContext) -> LiveResource:
@@ -187,8 +184,6 @@ class SealRole(AwsOperation):
         )
 
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
-        from meshlab.live.aws import keys
-
         if not keys.list_profile_roles(context.connections.aws, resource.id):
             yield FieldDiff("instance profile", None, resource.id)
         allowed = keys.read_unseal_addresses(context.connections.aws, resource.id)
@@ -196,8 +191,6 @@ class SealRole(AwsOperation):
             yield FieldDiff("addresses that may use the key", allowed, self.addresses, interrupts=())
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
-        from meshlab.live.aws import keys
-
         name = self.role_name
         tags = self.build_tags(context)
         if self.find(context) is None:
@@ -212,15 +205,11 @@ class SealRole(AwsOperation):
         return Result(resource_id=name)
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
-        from meshlab.live.aws import keys
-
         ignore_not_found(lambda: keys.remove_role_from_profile(aws, resource.id, resource.id))
         ignore_not_found(lambda: keys.delete_instance_profile(aws, resource.id))
         keys.delete_role(aws, resource.id)
 
     def add_terraform_blocks(self, config: TerraformConfig) -> None:
-        from meshlab.live.aws import keys
-
         tags = self.build_exported_tags(config)
         role = {"name": self.role_name, "assume_role_policy": json.dumps(keys.EC2_TRUST_POLICY), "tags": tags}
         config.add_resource("aws_iam_role", "vault", role)
@@ -250,8 +239,6 @@ class SealAccess(AwsOperation):
     role_name: str = setting(key="name")
 
     def find_all(self, context: OperationContext) -> list[Any]:
-        from meshlab.live.aws import keys
-
         live_instances = [
             instance for instance in super().find_all(context) if instance.state != "shutting-down"
         ]
@@ -277,8 +264,6 @@ class SealAccess(AwsOperation):
             yield FieldDiff("metadata hop limit", resource.access.hop_limit, 2)
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
-        from meshlab.live.aws import keys
-
         resource = self.find(context)
         name = self.role_name
         if resource is None:
@@ -294,8 +279,6 @@ class SealAccess(AwsOperation):
         return self.describe(resource)
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
-        from meshlab.live.aws import keys
-
         # first, because an attached profile is what marks the removal as unfinished
         keys.set_hop_limit(aws, resource.id, 1)
         keys.disassociate_profile(aws, resource.access.association)

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
+from meshlab.live.aws import keys
+from meshlab.live.aws.session import AwsSession
 from meshlab.model import Topology
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.destruction import Destroys
@@ -27,9 +29,6 @@ from meshlab.provision.systems.aws.terraform import TerraformConfig, refer_to
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Result
 from meshlab.provision.systems.results import AwsResult
-
-if TYPE_CHECKING:
-    from meshlab.live.aws.session import AwsSession
 
 DISK_KEY_STEP_ID = "aws/disk-key"
 PENDING_DELETION = "PendingDeletion"
@@ -82,8 +81,6 @@ class KmsKeyOperation(AwsOperation):
         return quote_monthly_item("kms-key", topology)
 
     def find_all(self, context: OperationContext) -> list[Any]:
-        from meshlab.live.aws import keys
-
         aws = context.connections.aws
         aliased_key = keys.find_key(aws, self.alias)
         if aliased_key is not None:
@@ -92,8 +89,6 @@ class KmsKeyOperation(AwsOperation):
         return [key for key in keys.find_keys_by_tags(aws, tags) if key.state != PENDING_DELETION]
 
     def classify(self, resource: Any, context: OperationContext) -> LiveResource:
-        from meshlab.live.aws import keys
-
         ownership = context.ownership
         tags = keys.get_key_tags(context.connections.aws, resource.id)
         # Earlier releases journaled any key that had the alias, but tagged only their own.
@@ -111,8 +106,6 @@ class KmsKeyOperation(AwsOperation):
             yield FieldDiff("state", resource.state, "Enabled")
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
-        from meshlab.live.aws import keys
-
         resource = self.find(context)
         if resource is None:
             created = keys.create_key(
@@ -128,8 +121,6 @@ class KmsKeyOperation(AwsOperation):
         return self.describe(resource)
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
-        from meshlab.live.aws import keys
-
         if self.alias in resource.aliases:
             ignore_not_found(lambda: keys.delete_alias(aws, self.alias))
         if resource.state != PENDING_DELETION:

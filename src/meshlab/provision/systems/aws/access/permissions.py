@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING
 
+from meshlab.live.aws import policy_simulator
+from meshlab.live.aws.compute import LaunchSpec, build_launch_tags
+from meshlab.live.aws.errors import AwsError
+from meshlab.live.aws.objects import build_tag_specifications
+from meshlab.live.aws.session import AwsSession, CallerIdentity
 from meshlab.live.checks import CheckResult
 from meshlab.provision.systems.aws.access.policy import LINKED_ROLE_ACTION, IamStatement, list_condition_keys
 from meshlab.provision.systems.aws.calls import build_resource_tags
-
-if TYPE_CHECKING:
-    from meshlab.live.aws.compute import LaunchSpec
-    from meshlab.live.aws.session import AwsSession, CallerIdentity
 
 ATTACH_POLICY = "attach the policies from `meshlab plan --policy` and `meshlab plan --destroy --policy`"
 _DRY_RUNS = {
@@ -79,8 +79,6 @@ def _dry_run(
     aws: AwsSession, cluster: str, actions: Collection[str], launch: LaunchSpec | None
 ) -> dict[str, bool]:
     """Return whether each action is allowed, for those of the `actions` that a dry run can decide."""
-    from meshlab.live.aws.objects import build_tag_specifications
-
     allowed_by_action = {}
     for action, (call, kind, params) in _DRY_RUNS.items():
         if action in actions:
@@ -95,9 +93,6 @@ def _dry_run(
 
 def _may_launch(aws: AwsSession, cluster: str, launch: LaunchSpec) -> bool | None:
     """Dry-run a launch. It goes to the default VPC, so errors that may concern the network decide nothing."""
-    from meshlab.live.aws.compute import build_launch_tags
-    from meshlab.live.aws.errors import AwsError
-
     params = launch.to_template_data() | {
         "TagSpecifications": build_launch_tags(build_resource_tags(cluster, "instance"))
     }
@@ -115,9 +110,6 @@ def _simulate(
     aws: AwsSession, identity: CallerIdentity, statements: Sequence[IamStatement]
 ) -> dict[str, bool] | None:
     """Return the actions that the simulator can decide; None if these credentials cannot use it."""
-    from meshlab.live.aws import policy_simulator
-    from meshlab.live.aws.errors import AwsError
-
     decisions_by_action: dict[str, list[bool | None]] = {}
     try:
         if not (principal := policy_simulator.resolve_principal(aws, identity)):

@@ -5,15 +5,15 @@ Source: siderolabs/talos v1.14.0-rc.1, ``pkg/system/services/etcd.go`` of machin
 
 import hashlib
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from meshlab.base.units import humanize_bytes
+from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.etcd_database import EtcdBackupStream, InvalidEtcdBackupError
 from meshlab.live.talos.system_volumes import list_runtime_partitions
 from meshlab.model import LiveError
-from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.traits import Trait
@@ -30,7 +30,6 @@ from meshlab.provision.systems.talos.calls import (
     read_etcd_state,
     translate_talos_errors,
 )
-from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 
 DATABASE_PATH = "/var/lib/etcd/member/snap/db"
 EMPTY_STATE = "Preparing"
@@ -93,10 +92,7 @@ class WipeEtcdData(MachineOperation):
     def perform(self, context: OperationContext) -> Result:
         with translate_talos_errors(self.step.title, mutating=True), self.connect(context) as client:
             client.reset(graceful=False, reboot=True, wipe=list_runtime_partitions(client))
-        timeout_s = context.target.timeouts.machine_running
-        return context.wait_until(
-            lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s, self.step.title
-        )
+        return self.wait_for_probe(context, context.target.timeouts.machine_running)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -127,13 +123,11 @@ class RestoreEtcd(MachineOperation):
     """Bootstrap etcd on one node from a snapshot, once every remaining node of `control_plane` is wiped."""
 
     name = "talos.recover-etcd"
+    always_erases = ("everything written to etcd after the snapshot",)
     destroys = Destroys.LATER_WRITES
 
     control_plane: list[str]
     snapshot: SnapshotSource = setting(inline=True)
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), erases=("everything written to etcd after the snapshot",))
 
     def probe(self, context: OperationContext) -> Probe:
         address = self.address
@@ -159,11 +153,7 @@ class RestoreEtcd(MachineOperation):
             client.etcd_recover(snapshot, timeout_s=timeouts.machine_running)
             # A raw database file lacks the integrity hash that a snapshot has.
             client.bootstrap(recover_etcd=True, recover_skip_hash_check=snapshot.kind == "database")
-        return context.wait_until(
-            lambda: tolerate_transient_errors(lambda: self.probe(context)),
-            timeouts.etcd_voters,
-            self.step.title,
-        )
+        return self.wait_for_probe(context, timeouts.etcd_voters)
 
     def _read_snapshot(self, context: OperationContext) -> Iterable[bytes]:
         if self.snapshot.file:
@@ -184,14 +174,12 @@ class RestartKubelets(ActionOperation):
     """Restart the kubelets at `addresses`. An unreachable machine is reported, and does not block a recovery."""
 
     name = "talos.restart-kubelets"
+    always_restarts = ("the kubelets",)
     repeatable = True
     systems = ("talos",)
     destroys = Destroys.POD_SCRATCH
 
     addresses: list[str]
-
-    def declare(self) -> Declaration:
-        return replace(super().declare(), restarts=("the kubelets",))
 
     def perform(self, context: OperationContext) -> Result:
         def restart(address: str) -> str:
@@ -215,8 +203,6 @@ def _stream_etcd_data(client: Any, context: OperationContext) -> Iterator[bytes]
 
     A stopped or leaderless etcd may not serve a snapshot. It accepts no writes either, so its file is consistent.
     """
-    from meshlab.live.talos.errors import TalosError
-
     chunks = client.etcd_snapshot()
     try:
         first_chunk = next(chunks)

@@ -11,7 +11,11 @@ from meshlab.base.units import humanize_bytes
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, MachineOperation, translate_talos_errors
+from meshlab.provision.systems.talos.calls import (
+    MachineOperation,
+    probe_talos,
+    translate_talos_errors,
+)
 
 NOSPACE = 1
 """A value of `machine.EtcdMemberAlarm.AlarmType`."""
@@ -41,10 +45,7 @@ class EtcdDatabaseUsage:
 def read_etcd_usage(context: OperationContext, address: str) -> EtcdDatabaseUsage:
     """Read a member's database size. Raises `StepFailed` if the node is unreachable or its etcd is not running."""
     action = f"reading the etcd database size on {address}"
-    with (
-        translate_talos_errors(action),
-        context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
-    ):
+    with probe_talos(context, address, action) as client:
         status = client.etcd_status()
         alarms = client.etcd_alarms()
     has_nospace_alarm = any(int(alarm.alarm) == NOSPACE for alarm in alarms)

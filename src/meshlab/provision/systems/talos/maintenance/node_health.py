@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from meshlab.base.units import humanize_duration
+from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.system_volumes import RUNTIME_MOUNTS, list_runtime_partitions
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.systems.context import OperationContext
@@ -79,8 +80,6 @@ def read_node_health(context: OperationContext, address: str) -> NodeHealthRepor
 
 
 def _read_clock_offset_s(client: TalosClient) -> float | None:
-    from meshlab.live.talos.errors import TalosError
-
     try:
         reply = client.clock()
     except TalosError:  # the node cannot reach its NTP server
