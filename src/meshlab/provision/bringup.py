@@ -36,6 +36,7 @@ from meshlab.provision.notices import AWS_ONLY_HINT
 from meshlab.provision.observed_state import ObservedState, observe_cluster
 from meshlab.provision.ordering import order_free_steps_first
 from meshlab.provision.ownership import find_unowned, read_cluster_resources
+from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, Mode, PlanBuilder
 from meshlab.provision.plan.plan import PENDING_ACTIONS, Action, Plan
 from meshlab.provision.plan.step import Step
@@ -415,7 +416,7 @@ def plan_adoption(
         caution = f"later plans can change what is adopted{deletion}{unchecked_note}"
         for number, name in enumerate(uids, 1):
             builder.add(
-                f"strongbox/adopt-{number}",
+                step_ids.ADOPTION.format(str(number)),
                 AdoptResources(uids=uids[name]),
                 title=f"Adopt {name}",
                 why="Records the resource as owned by this meshlab state. The resource itself is not changed.",

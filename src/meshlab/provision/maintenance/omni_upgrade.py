@@ -15,6 +15,7 @@ from meshlab.model.platform.chain_service import group_workloads
 from meshlab.model.spec.talos_options import resolve_talos_options
 from meshlab.provision.maintenance.installers import InstallerChoice, add_extension_check
 from meshlab.provision.maintenance.rejoin_waits import (
+    CALL_DURATION,
     add_drain_step,
     add_recovery_waits,
     add_replica_waits,
@@ -44,7 +45,6 @@ from meshlab.provision.systems.vault.omni_upgrade import KeepUnsealed
 from meshlab.provision.systems.vault.steps import add_vault_voters_wait
 from meshlab.review.table import SEALED_UPGRADE_RISK
 
-CALL_DURATION = StepDuration(1.0, 0.5, 0.3)
 NODE_UPGRADE_S, EMULATED_NODE_UPGRADE_S = 360.0, 8.0
 """The time for one node to install, drain, reboot and become ready."""
 COMPONENT_UPGRADE_S = 30.0

@@ -23,6 +23,7 @@ from meshlab.provision.systems.kubernetes.readiness import MachineReady, RecordW
 from meshlab.provision.systems.kubernetes.steps import API_DURATION
 from meshlab.provision.systems.kubernetes.waits import ApiReady
 from meshlab.provision.systems.talos.cluster_operations import WaitForEtcdVoters
+from meshlab.provision.systems.talos.rebooting import ForfeitEtcdLeadership
 from meshlab.provision.systems.talos.steps import ETCD_VOTERS_DURATION
 from meshlab.provision.systems.vault.steps import add_unseal_steps, add_vault_voters_wait
 
@@ -30,6 +31,7 @@ BASELINE_DURATION = StepDuration(2.0, 0.5, 0.3)
 NODE_READY_DURATION = StepDuration(30.0, 0.5, 2.0)
 WORKLOADS_READY_DURATION = StepDuration(30.0, 0.8, 2.0)
 DRAIN_DURATION = StepDuration(60.0, 0.7, 6.0)
+CALL_DURATION = StepDuration(1.0, 0.5, 0.3)
 UNCORDON_DURATION = StepDuration(1.0, 0.5, 0.3)
 
 
@@ -52,6 +54,18 @@ def add_workload_baseline(
         duration=BASELINE_DURATION,
         needs=prerequisites,
         intent="check",
+    )
+
+
+def add_leadership_transfer(builder: PlanBuilder, machine: Machine, *prerequisites: str) -> str:
+    """Add the step that moves etcd's leadership off a machine before it goes down."""
+    return builder.add(
+        f"talos/forfeit-{machine.name}",
+        ForfeitEtcdLeadership(address=machine.address),
+        title=f"Move etcd leadership off {machine.name}",
+        why="A leadership transfer takes milliseconds and avoids an election timeout. Skipped on a follower.",
+        duration=CALL_DURATION,
+        needs=prerequisites,
     )
 
 

@@ -4,13 +4,18 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
-from meshlab.provision.maintenance.rejoin_waits import add_workload_baseline, add_workload_wait
+from meshlab.provision.maintenance.rejoin_waits import (
+    CALL_DURATION,
+    DRAIN_DURATION,
+    add_leadership_transfer,
+    add_workload_baseline,
+    add_workload_wait,
+)
 from meshlab.provision.maintenance.replacement import is_retired
 from meshlab.provision.maintenance.running_workers import find_applied_machine, is_in_spec, read_members
 from meshlab.provision.observed_state import ObservedState, observe_cluster
 from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
-from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan
@@ -24,11 +29,7 @@ from meshlab.provision.systems.kubernetes.draining import DrainNode, NodeObject
 from meshlab.provision.systems.omni.machine_removal import OmniClusterMember, StaleOmniMachines
 from meshlab.provision.systems.talos.cluster_operations import RemoveEtcdMember, WaitForEtcdVoters
 from meshlab.provision.systems.talos.configuration import ResetMachine
-from meshlab.provision.systems.talos.rebooting import ForfeitEtcdLeadership
 from meshlab.provision.systems.talos.steps import ETCD_VOTERS_DURATION, RESET_DURATION
-
-DRAIN_DURATION = StepDuration(60.0, 0.7, 6.0)
-CALL_DURATION = StepDuration(1.0, 0.5, 0.3)
 
 
 def plan_retirement(
@@ -309,16 +310,7 @@ def _add_wipe(builder: PlanBuilder, machine: Machine, prerequisites: Sequence[st
     name = machine.name
     last_steps = list(prerequisites)
     if machine.role == "control-plane":
-        last_steps = [
-            builder.add(
-                f"talos/forfeit-{name}",
-                ForfeitEtcdLeadership(address=machine.address),
-                title=f"Move etcd leadership off {name}",
-                why="A leadership transfer takes milliseconds and avoids an election timeout. Skipped on a follower.",
-                duration=CALL_DURATION,
-                needs=last_steps,
-            )
-        ]
+        last_steps = [add_leadership_transfer(builder, machine, *last_steps)]
     return builder.add(
         f"talos/wipe-{name}",
         ResetMachine(address=machine.address),

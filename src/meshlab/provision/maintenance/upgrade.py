@@ -22,7 +22,9 @@ from meshlab.provision.maintenance.omni_upgrade import (
     find_changed_extensions,
 )
 from meshlab.provision.maintenance.rejoin_waits import (
+    CALL_DURATION,
     add_drain_step,
+    add_leadership_transfer,
     add_recovery_waits,
     add_workload_baseline,
     add_workload_wait,
@@ -50,7 +52,6 @@ from meshlab.provision.systems.omni.upgrading import SetOmniVersion
 from meshlab.provision.systems.talos.images import INSTALLER_IMAGE_PATH, ImageVersion
 from meshlab.provision.systems.talos.installer import Installation, spec_installer_image
 from meshlab.provision.systems.talos.rebooting import (
-    ForfeitEtcdLeadership,
     StageTalosUpgrade,
     UpgradeTalos,
 )
@@ -62,7 +63,6 @@ Software = Literal["talos", "kubernetes"]
 SOFTWARE: tuple[Software, ...] = get_args(Software)
 
 PULL_DURATION = StepDuration(60.0, 0.4, 2.0)
-CALL_DURATION = StepDuration(1.0, 0.5, 0.3)
 COMPONENT_DURATION = StepDuration(30.0, 0.5, 4.0)
 
 
@@ -280,14 +280,7 @@ def _add_talos_upgrade(
     )
     last_step = add_drain_step(builder, machine, add_workload_baseline(builder, [machine], install_step))
     if machine.role == "control-plane":
-        last_step = builder.add(
-            f"talos/forfeit-{name}",
-            ForfeitEtcdLeadership(address=machine.address),
-            title=f"Move etcd leadership off {name}",
-            why="A leadership transfer takes milliseconds and avoids an election timeout. Skipped on a follower.",
-            duration=CALL_DURATION,
-            needs=[last_step],
-        )
+        last_step = add_leadership_transfer(builder, machine, last_step)
     last_step = builder.add(
         f"talos/upgrade-{name}",
         UpgradeTalos(**asdict(stage)),

@@ -10,6 +10,7 @@ from meshlab.model import Topology
 from meshlab.model.alerts import format_backup_job
 from meshlab.model.data_files import find_pod_program
 from meshlab.provision.manifests import vault
+from meshlab.provision.manifests.affinity import REQUIRED, build_node_selector
 from meshlab.provision.manifests.vault import Manifest
 
 SECRET = "meshlab-backup"
@@ -58,10 +59,8 @@ def build_vault_job(topology: Topology, image: str, program: str, nodes: Sequenc
         "command": _build_command("save-vault", program),
         "env": [{"name": "VAULT_ADDR", "value": address}],
     }
-    term = {"key": "kubernetes.io/hostname", "operator": "In", "values": sorted(nodes)}
-    required = {"nodeSelectorTerms": [{"matchExpressions": [term]}]}
     pod = {
-        "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}},
+        "affinity": {"nodeAffinity": {REQUIRED: build_node_selector(sorted(nodes))}},
         "volumes": [_build_secret_volume("tls", vault.TLS_SECRET)],
     }
     return _build_cron_job(topology, "vault", vault.NAMESPACE, pod, _build_container("save", save, "tls"))

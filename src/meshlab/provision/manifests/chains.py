@@ -20,6 +20,7 @@ from meshlab.model.profiles.deployment import (
 )
 from meshlab.model.profiles.readiness import STOPPING_FILE, build_readiness_script
 from meshlab.provision.manifests import chain_files, initial_data, probe
+from meshlab.provision.manifests.affinity import HOSTNAME_LABEL, REQUIRED, build_node_selector
 from meshlab.provision.manifests.logins import resolve_references
 from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
 
@@ -240,15 +241,10 @@ def _build_claim_spec(replica: ChainReplica, volume: ReplicaVolume) -> Manifest:
 
 def _build_affinity(machine: str) -> Manifest:
     """Pin a pod to a machine that runs no other pod with `KIND_LABELS`."""
-    node_term = {
-        "matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [machine]}]
-    }
-    pod_term = {"labelSelector": {"matchLabels": dict(KIND_LABELS)}, "topologyKey": "kubernetes.io/hostname"}
+    pod_term = {"labelSelector": {"matchLabels": dict(KIND_LABELS)}, "topologyKey": HOSTNAME_LABEL}
     return {
-        "nodeAffinity": {
-            "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [node_term]}
-        },
-        "podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [pod_term]},
+        "nodeAffinity": {REQUIRED: build_node_selector([machine])},
+        "podAntiAffinity": {REQUIRED: [pod_term]},
     }
 
 

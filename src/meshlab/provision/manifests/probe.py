@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from meshlab.model.components.settings import Versions
+from meshlab.provision.manifests.affinity import REQUIRED, build_node_selector
 from meshlab.provision.manifests.vault import Manifest
 
 IMAGE = "registry.k8s.io/e2e-test-images/busybox:1.36.1-1"
@@ -52,9 +53,6 @@ def build_policy() -> Manifest:
 
 def build_pod(name: str, nodes: Sequence[str], image: str = IMAGE) -> Manifest:
     """Return a probe pod for the scheduler to place on one of `nodes`. It meets Pod Security ``restricted``."""
-    node_term = {
-        "matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": list(nodes)}]
-    }
     container = {
         "name": CONTAINER,
         "image": image,
@@ -80,11 +78,7 @@ def build_pod(name: str, nodes: Sequence[str], image: str = IMAGE) -> Manifest:
             "activeDeadlineSeconds": _LIFETIME_S,
             "terminationGracePeriodSeconds": 1,
             "automountServiceAccountToken": False,
-            "affinity": {
-                "nodeAffinity": {
-                    "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [node_term]}
-                }
-            },
+            "affinity": {"nodeAffinity": {REQUIRED: build_node_selector(nodes)}},
             # A site may consist of control-plane or dedicated nodes only.
             "tolerations": [{"operator": "Exists"}],
             "containers": [container],

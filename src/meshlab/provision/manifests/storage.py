@@ -1,6 +1,7 @@
 """Manifests for local storage: a StorageClass, and PersistentVolumes pinned to their machines."""
 
 from meshlab.model import Workload
+from meshlab.provision.manifests.affinity import build_node_selector
 from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
 
 
@@ -39,7 +40,6 @@ def build_local_volume(
     claim
         The namespace and name of the claim that it is reserved for. With None, any claim of its class can bind it.
     """
-    term = {"key": "kubernetes.io/hostname", "operator": "In", "values": [machine]}
     spec: Manifest = {
         "capacity": {"storage": f"{storage_mib}Mi"},
         "accessModes": ["ReadWriteOnce"],
@@ -47,7 +47,7 @@ def build_local_volume(
         "persistentVolumeReclaimPolicy": "Retain",
         "storageClassName": class_name,
         "local": {"path": path},
-        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [term]}]}},
+        "nodeAffinity": {"required": build_node_selector([machine])},
     }
     if claim:
         spec["claimRef"] = {"namespace": claim[0], "name": claim[1]}

@@ -8,6 +8,7 @@ from typing import Any
 
 from meshlab.model.profiles.deployment import MetricsEndpoint
 from meshlab.provision.manifests import kms_plugin
+from meshlab.provision.manifests.affinity import HOSTNAME_LABEL, REQUIRED, build_node_selector
 from meshlab.provision.manifests.vault_maintenance import AUDIT_FILE, VaultMaintenance
 from meshlab.review.vault import LIVENESS_QUERY
 
@@ -378,12 +379,10 @@ def _build_pod_metadata(config: Manifest | None) -> Manifest:
 
 
 def _build_placement(nodes: Sequence[str]) -> Manifest:
-    required = "requiredDuringSchedulingIgnoredDuringExecution"
-    one_per_node = {"labelSelector": {"matchLabels": dict(LABELS)}, "topologyKey": "kubernetes.io/hostname"}
-    affinity: Manifest = {"podAntiAffinity": {required: [one_per_node]}}
+    one_per_node = {"labelSelector": {"matchLabels": dict(LABELS)}, "topologyKey": HOSTNAME_LABEL}
+    affinity: Manifest = {"podAntiAffinity": {REQUIRED: [one_per_node]}}
     if nodes:
-        term = {"key": "kubernetes.io/hostname", "operator": "In", "values": sorted(nodes)}
-        affinity["nodeAffinity"] = {required: {"nodeSelectorTerms": [{"matchExpressions": [term]}]}}
+        affinity["nodeAffinity"] = {REQUIRED: build_node_selector(sorted(nodes))}
         return {"affinity": affinity}
     spread = {
         "maxSkew": 1,

@@ -71,7 +71,7 @@ from meshlab.provision.systems.omni.rendering import (
 from meshlab.provision.systems.omni.volume_encryption import check_volume_changes, with_volume_encryption
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.config_drift import applies_in_place
-from meshlab.provision.systems.talos.patches.references import hide_patch_secrets
+from meshlab.provision.systems.talos.patches.references import hide_patch_secrets, hide_secrets_in_failures
 from meshlab.provision.systems.talos.versions import explain_unsupported_path
 from meshlab.provision.systems.talos.volume_changes import list_impossible
 
@@ -230,11 +230,8 @@ class SyncOmniCluster(Operation):
         return probe.differs if isinstance(probe, Found) else ()
 
     def perform(self, context: OperationContext) -> Result:
-        try:
+        with hide_secrets_in_failures(context.secret_store):
             return self._sync(context)
-        except StepFailed as error:  # Omni's errors can quote a patch
-            error.args = (hide_patch_secrets(str(error), context.secret_store),)
-            raise error from None
 
     def _sync(self, context: OperationContext) -> Result:
         context.require_present(*self.joined_by.values())

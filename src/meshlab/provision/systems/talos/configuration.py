@@ -63,7 +63,10 @@ from meshlab.provision.systems.talos.disks import (
 )
 from meshlab.provision.systems.talos.identity import resolve_fingerprint
 from meshlab.provision.systems.talos.installer import register_schematic
-from meshlab.provision.systems.talos.patches.references import hide_patch_secrets, read_patch_texts
+from meshlab.provision.systems.talos.patches.references import (
+    hide_secrets_in_failures,
+    read_patch_texts,
+)
 from meshlab.provision.systems.talos.rebooting import TrackedReboot
 from meshlab.provision.systems.talos.reconfiguring import try_network_changes
 from meshlab.provision.systems.talos.versions import describe_implicit_upgrades
@@ -273,11 +276,8 @@ class ApplyConfiguration(MachineOperation):
 
     def perform(self, context: OperationContext) -> Result:
         """Wait for the Talos API, send the config if it is missing or differs, and wait until it is active."""
-        try:
+        with hide_secrets_in_failures(context.secret_store):
             return self._configure(context)
-        except StepFailed as error:
-            error.args = (hide_patch_secrets(str(error), context.secret_store),)
-            raise error from None
 
     def _configure(self, context: OperationContext) -> Result:
         timeouts = context.target.timeouts

@@ -4,7 +4,6 @@ A snapshot is encrypted by Vault, and again with the secret store's key. Its nam
 fingerprint of the key set that unseals it.
 """
 
-import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,7 +20,7 @@ from meshlab.provision.systems.interface import ActionOperation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_vault
 from meshlab.provision.systems.results import SnapshotResult
-from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snapshot_store, read_chunks
+from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snapshot_store, read_planned_file
 from meshlab.provision.systems.vault import keys, tokens
 from meshlab.provision.systems.vault.operations import (
     VaultOperation,
@@ -44,7 +43,7 @@ TEMPORARY_KEYS = "vault keys for a moment"
 
 
 @dataclass(kw_only=True)
-class SaveVaultSnapshot(VaultOperation):
+class SaveVaultSnapshot(ActionOperation, VaultOperation):
     """Save a snapshot in the cluster's workspace."""
 
     name = "vault.save"
@@ -61,9 +60,6 @@ class SaveVaultSnapshot(VaultOperation):
             | allow_vault("update", MARKER_PATH)
             | allow_vault("read", "sys/storage/raft/snapshot")
         )
-
-    def probe(self, context: OperationContext) -> Probe:
-        return Absent()  # always take a new snapshot
 
     def perform(self, context: OperationContext) -> Result:
         store = open_snapshot_store(context)
@@ -200,11 +196,7 @@ class RestoreVaultSnapshot(ActionOperation, VaultOperation):
     def _read_snapshot_chunks(self, context: OperationContext) -> Iterable[bytes]:
         if self.snapshot_name:
             return (bytes(chunk) for chunk in open_snapshot_store(context).read(self.snapshot_name))
-        path = Path(self.file)
-        with path.open("rb") as file:
-            if hashlib.file_digest(file, "sha256").hexdigest() != self.sha256:
-                raise StepFailed(f"{self.step.title}: {path} has changed since planning; plan again")
-        return read_chunks(path)
+        return read_planned_file(self.step, Path(self.file), self.sha256)
 
 
 @dataclass(kw_only=True)

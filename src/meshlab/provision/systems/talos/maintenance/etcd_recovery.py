@@ -16,6 +16,7 @@ from meshlab.live.talos.system_volumes import list_runtime_partitions
 from meshlab.model import LiveError
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.settings import setting
+from meshlab.provision.plan.step import Step
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
 from meshlab.provision.state.workspace import Workspace
@@ -40,7 +41,7 @@ FLUSH_WAIT_S = 1.0
 
 
 @dataclass(kw_only=True)
-class SaveEtcdSnapshot(MachineOperation):
+class SaveEtcdSnapshot(ActionOperation, MachineOperation):
     """Save one node's etcd data, encrypted, in the state directory. Works without quorum."""
 
     name = "talos.save-etcd"
@@ -50,9 +51,6 @@ class SaveEtcdSnapshot(MachineOperation):
 
     def name_resource(self) -> str:
         return "etcd snapshot"
-
-    def probe(self, context: OperationContext) -> Probe:
-        return Absent()  # always take a new snapshot
 
     def perform(self, context: OperationContext) -> Result:
         store = open_snapshot_store(context)
@@ -157,11 +155,7 @@ class RestoreEtcd(MachineOperation):
 
     def _read_snapshot(self, context: OperationContext) -> Iterable[bytes]:
         if self.snapshot.file:
-            path = Path(self.snapshot.file)
-            with path.open("rb") as file:
-                if hashlib.file_digest(file, "sha256").hexdigest() != self.snapshot.sha256:
-                    raise StepFailed(f"{self.step.title}: {path} has changed since planning; plan again")
-            return read_chunks(path)
+            return read_planned_file(self.step, Path(self.snapshot.file), self.snapshot.sha256)
         name = (
             self.snapshot.stored_name
             or context.require_result(self.snapshot.saved_by).read_as(SnapshotResult).name
@@ -218,6 +212,14 @@ def open_snapshot_store(context: OperationContext, *, local_only: bool = False) 
     """Return the store of the cluster's encrypted snapshots."""
     workspace = Workspace.locate(context.target, context.cluster)
     return EncryptedSnapshotStore(workspace, context.secret_store, None if local_only else context.target)
+
+
+def read_planned_file(step: Step, path: Path, sha256: str) -> Iterable[bytes]:
+    """Return the chunks of a snapshot file, unless it differs from the one that the plan validated."""
+    with path.open("rb") as file:
+        if hashlib.file_digest(file, "sha256").hexdigest() != sha256:
+            raise StepFailed(f"{step.title}: {path} has changed since planning; plan again")
+    return read_chunks(path)
 
 
 def read_chunks(path: Path) -> Iterator[bytes]:

@@ -9,6 +9,7 @@ import json
 import re
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, Self
 
 from meshlab.base.messages.sanitize import join_truncated
@@ -148,6 +149,16 @@ def hide_patch_secrets(message: str, store: SecretStore) -> str:
     for line in sorted((line for line in lines if len(line) >= _MIN_SECRET_CHARS), key=len, reverse=True):
         message = message.replace(line, MASK)
     return _TRUNCATED_VALUE_PATTERN.sub(MASK, message) if values else message
+
+
+@contextmanager
+def hide_secrets_in_failures(store: SecretStore) -> Iterator[None]:
+    """Apply `hide_patch_secrets` to the message of a `StepFailed`."""
+    try:
+        yield
+    except StepFailed as error:
+        error.args = (hide_patch_secrets(str(error), store),)
+        raise error from None
 
 
 def _read_stored_texts(store: SecretStore) -> dict[str, str]:
