@@ -40,6 +40,7 @@ from meshlab.provision.systems.kubernetes.manifest_diff import (
 )
 from meshlab.provision.systems.kubernetes.objects import ApplyManifest, refer_to
 from meshlab.provision.systems.kubernetes.ownership import apply_owned
+from meshlab.provision.systems.outcome import Result
 from meshlab.provision.systems.session import open_context
 from support.api_server_pair import emulated_and_real
 from support.api_servers import ApiServerGroup
@@ -178,8 +179,8 @@ class ManagedObject:
         edits = ApplyManifest.from_step(self.step).probe(self.context).differs
         return [edit.path.removeprefix("spec.template.spec.") for edit in edits]
 
-    def apply(self) -> dict[str, Any]:
-        return dict(settle(self.step, self.context))
+    def apply(self) -> Result:
+        return settle(self.step, self.context)
 
     def edit(self, manager: str, change: Callable[[Object], Any]) -> None:
         api, live = self.context.connections.kubernetes, self.read()
@@ -339,7 +340,7 @@ def test_a_controllers_entries_stay_and_are_named(replica: ManagedObject) -> Non
     replica.edit("reloader", add_variable)
     assert replica.plan() == []
     get_client(replica.manifest)["args"].append("--cache=8192")
-    assert "env[GETH_MAXPEERS]" in replica.apply()["said"]
+    assert "env[GETH_MAXPEERS]" in replica.apply().message
     assert replica.plan() == []
 
 
@@ -371,7 +372,7 @@ def mutated(replica: ManagedObject) -> ManagedObject:
         lambda: "mirror" in get_client(api.server_side_apply(replica.manifest, dry_run=True))["image"],
         "the webhook to be called",
     )
-    assert "containers[proxy]" in replica.apply()["said"]
+    assert "containers[proxy]" in replica.apply().message
     return replica
 
 

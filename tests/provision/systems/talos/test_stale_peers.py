@@ -13,11 +13,10 @@ from meshlab.provision.systems import context as context_module
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.talos.cluster_operations import with_discovery_delay
+from support.blank_steps import make_blank_step
 from support.clock import ManualClock
 
-MESH = SimpleNamespace(
-    operation="talos.mesh", settings={"machines": {"cp-1": "10.0.0.1", "cp-2": "10.0.0.2"}}
-)
+MESH = make_blank_step("talos.mesh", settings={"machines": {"cp-1": "10.0.0.1", "cp-2": "10.0.0.2"}})
 
 
 @pytest.mark.parametrize(
