@@ -178,7 +178,7 @@ def test_config_drift_is_fixed_by_reapplying(tmp_path: Path, target: Target, con
         probe = await wait_for_probe(step, context, Found, lambda result: result.differs)
         assert (probe.differs[-1].path, probe.differs[-1].desired) == ("machine.sysctls.vm.swappiness", None)
         done = await call(create_operation(step).perform, context)
-        assert "--reboot" in done["said"]
+        assert "--reboot" in done.message
         assert (await wait_for_probe(step, context, Found)).differs == ()
 
     run_on_control_plane(tmp_path, target, config_step, scenario)
