@@ -330,3 +330,13 @@ def test_a_replacement_that_has_booted_pauses_and_states_the_resync(deployed: De
 def test_a_removed_replica_is_said_to_wait_for_another(deployed: DeployedCluster) -> None:
     plan = CASES["removed replica"].make_plan(deployed)
     assert "Stops tron-1, only once another replica has synced and serves." in format_summary(plan)
+
+
+@pytest.mark.parametrize("disks", [["/dev/sda"], ["/dev/sda", "/dev/nvme0n1"]])
+def test_every_erased_disk_is_named_although_other_lists_are_cut(disks: list[str]) -> None:
+    machines = [f"worker-{number:02}" for number in range(12)]
+    changes = [Change(machine, "reboot") for machine in machines]
+    changes += [Change(f"{disk} on {machine}", "erase") for machine in machines for disk in disks]
+    reboots, erased = format_effects(changes)
+    assert reboots.endswith("and 3 more.")
+    assert [erased.count(machine) for machine in machines] == [len(disks)] * len(machines)

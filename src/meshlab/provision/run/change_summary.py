@@ -121,14 +121,15 @@ def _format_spec_edit(change: Change) -> str:
 
 
 def format_effects(changes: Sequence[Change], *, show_all: bool = False) -> list[str]:
-    """Return one sentence for each kind of interruption, and one for the erased data."""
+    """Return one sentence for each kind of interruption, and one for the erased data, which is never cut."""
     lines = []
     # A warning that the last copy of some data is lost repeats a listed volume, so it gets its own sentence.
     last_copies = [change for change in changes if change.component.startswith(LAST_COPY_PREFIX)]
     for action, verb in _EFFECT_VERBS.items():
         selected = [change for change in changes if change.action == action and change not in last_copies]
+        names_all = show_all or action == "erase"
         for condition in dict.fromkeys(change.after for change in selected):
-            affected = _list_affected([change for change in selected if change.after == condition], show_all)
+            affected = _list_affected([change for change in selected if change.after == condition], names_all)
             lines.append(f"{verb} {affected}, {condition}." if condition else f"{verb} {affected}.")
     return [*lines, *(f"This erases {change.component}." for change in last_copies)]
 
