@@ -55,7 +55,7 @@ TESTS_BY_SOURCE = {
     "state/journal.py": _JOURNAL_TESTS,
     **{
         f"guard/{name}.py": _GUARD_TESTS
-        for name in ("quorum_impact", "plan_evaluation", "gate", "guard", "membership", "rule")
+        for name in ("plan_evaluation", "gate", "guard", "membership", "rule")
     },
     **{f"run/{name}.py": _RUN_TESTS for name in ("attempt", "executor", "resolve")},
 }

@@ -32,7 +32,6 @@ from meshlab.provision.plan.step import Effect, Step
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.run import executor, runner, stops
 from meshlab.provision.run.attach import (
-    ProgressEvent,
     RunHandle,
     RunStillOpen,
     attach,
@@ -43,7 +42,7 @@ from meshlab.provision.run.progress import ProgressReporter, prefix_title
 from meshlab.provision.state.approval import NotApproved, approve, format_approval_phrase
 from meshlab.provision.state.hung_writer import kill_hung_writer
 from meshlab.provision.state.journal import Journal
-from meshlab.provision.state.records import Outcome, RecordKind
+from meshlab.provision.state.records import Outcome, Record, RecordKind
 from meshlab.provision.state.workspace import ClientsRequired, Workspace
 from support.clock import until
 from support.provision.crash_points import get_fake_runner
@@ -381,7 +380,7 @@ def test_progress_shows_checks_as_passed_and_titles_once(fake_system: FakeCloud)
     reporter = ProgressReporter(
         make_plan(make_step(fake_system.path, "a", "named", operation="aws.preflight")), (), lines.append
     )
-    reporter.handle_event(ProgressEvent(1, 0.0, "a", RecordKind.ADOPTED, "it is there already"))
+    reporter.handle_event(Record(1, "run", "a", RecordKind.ADOPTED, text="it is there already"))
     reporter.flush()
     assert lines[0].endswith(": passed")
     assert (prefix_title("Fetch", "Fetch"), prefix_title("Fetch", "Fetch: denied")) == (

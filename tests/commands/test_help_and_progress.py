@@ -15,9 +15,8 @@ from meshlab.api.provisioning.options import build_request
 from meshlab.model import InputError
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.request import PlanRequest
-from meshlab.provision.run.attach import ProgressEvent
 from meshlab.provision.run.progress import SLOW_THRESHOLD_RANGE_S, PhaseReporter
-from meshlab.provision.state.records import RecordKind
+from meshlab.provision.state.records import Record, RecordKind
 from support.blank_steps import make_blank_step
 
 
@@ -83,11 +82,11 @@ def make_phase_reporter(operation: str = "aws.vpc") -> tuple[PhaseReporter, list
 
 def test_a_healthy_run_prints_one_line_per_phase() -> None:
     reporter, lines, status = make_phase_reporter()
-    reporter.handle_event(ProgressEvent(1, 0.0, "a", RecordKind.PROGRESS, "polling"))
+    reporter.handle_event(Record(1, "run", "a", RecordKind.PROGRESS, text="polling"))
     reporter.refresh(0.0)
     assert "Step a" in status[-1]
-    reporter.handle_event(ProgressEvent(2, 0.0, "a", RecordKind.RESULT, ""))
-    reporter.handle_event(ProgressEvent(3, 0.0, "b", RecordKind.ADOPTED, "exists"))
+    reporter.handle_event(Record(2, "run", "a", RecordKind.RESULT, text=""))
+    reporter.handle_event(Record(3, "run", "b", RecordKind.ADOPTED, text="exists"))
     reporter.refresh(float("inf"))
     reporter.flush()
     assert lines == ["2 of 2 steps  Network: done"]
@@ -96,14 +95,14 @@ def test_a_healthy_run_prints_one_line_per_phase() -> None:
 def test_retries_are_reported_once_per_step() -> None:
     reporter, lines, _ = make_phase_reporter()
     for number, step in enumerate("aab"):
-        reporter.handle_event(ProgressEvent(number, 0.0, step, RecordKind.FAILED, f"timeout {number}"))
+        reporter.handle_event(Record(number, "run", step, RecordKind.FAILED, text=f"timeout {number}"))
     assert [line[-1] for line in lines] == ["0", "2"]
 
 
 def test_a_slow_step_reports_its_latest_reason_once() -> None:
     reporter, lines, _ = make_phase_reporter()
     for reason in ("first", "latest"):
-        reporter.handle_event(ProgressEvent(1, 0.0, "a", RecordKind.PROGRESS, reason))
+        reporter.handle_event(Record(1, "run", "a", RecordKind.PROGRESS, text=reason))
     for now in [time.monotonic() + SLOW_THRESHOLD_RANGE_S[1]] * 2:
         reporter.refresh(now)
     assert len(lines) == 1 and lines[0].endswith("Step a: latest")
@@ -122,5 +121,5 @@ def test_a_slow_step_reports_its_latest_reason_once() -> None:
 )
 def test_problems_results_and_manual_steps_always_show(operation: str, kind: RecordKind, text: str) -> None:
     reporter, lines, _ = make_phase_reporter(operation)
-    reporter.handle_event(ProgressEvent(1, 0.0, "a", kind, text))
+    reporter.handle_event(Record(1, "run", "a", kind, text=text))
     assert len(lines) == 1 and lines[0].endswith(text)

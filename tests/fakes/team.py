@@ -107,7 +107,7 @@ class Team:
         patch.setattr(
             encryption, "derive_key", lambda text, salt: hashlib.sha256(text.reveal_bytes() + salt).digest()
         )
-        patch.setattr(runner, "_load_topology", lambda _: TOPOLOGY)
+        patch.setattr(runner, "load_stored", lambda _: TOPOLOGY)
         patch.setattr(RunHandle, "_ensure_runner", run_inline)
         # Real operators share no process, and so not this lock.
         patch.setattr("meshlab.provision.state.ownership._WRITE_LOCK", nullcontext())

@@ -15,8 +15,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
+from meshlab.importers.configs.kubectl import import_snapshot
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
+from meshlab.importers.snapshot import Snapshot
+from meshlab.importers.snapshot.kinds import WORKLOAD_KINDS
 from meshlab.live.access.router import AccessRouter
 from meshlab.live.secret import Secret
+from meshlab.live.talos.resources import MEMBER
+from meshlab.live.talos.secrets_bundle import SecretsBundle, SecretsBundleError, UnsupportedConfiguration
 from meshlab.live.target import ReachRule, Target, state_root
 from meshlab.model import InputError, LiveError, Machine, Topology
 from meshlab.provision.compare import has_only_checks, is_wait_step
@@ -36,10 +42,7 @@ from meshlab.provision.systems.talos.cluster_operations import (
 )
 
 if TYPE_CHECKING:
-    from meshlab.importers.partial_spec import PartialComponent, PartialSpec
-    from meshlab.importers.snapshot import Snapshot
     from meshlab.live.talos.client import TalosClient
-    from meshlab.live.talos.secrets_bundle import SecretsBundle
     from meshlab.live.talos.talosconfig import Talosconfig
 
 CHECK_DURATION = StepDuration(1.0, 0.5, 0.5)
@@ -74,8 +77,6 @@ def discover_cluster(talosconfig: Talosconfig, target: Target) -> DiscoveredClus
     InputError
         The talosconfig connects through Omni, or no endpoint grants it administrator access.
     """
-    from meshlab.importers.configs.kubectl import import_snapshot
-    from meshlab.importers.partial_spec import PartialSpec
     from meshlab.importers.table import import_text
 
     if talosconfig.through_omni:
@@ -127,8 +128,6 @@ def _list_members(
     connect_talos: Callable[[str], TalosClient], addresses: Sequence[str]
 ) -> tuple[TalosClient, list[Any]]:
     """Return a client for the first machine that lists cluster members, and that list."""
-    from meshlab.live.talos.resources import MEMBER
-
     problem = "the talosconfig has no endpoints"
     for address in dict.fromkeys(addresses):
         try:
@@ -144,8 +143,6 @@ def _list_members(
 
 
 def _parse_member(spec: Any, configurations: Sequence[PartialSpec] = ()) -> PartialComponent:
-    from meshlab.importers.partial_spec import PartialComponent
-
     addresses = [str(ip_address(address.ip)) for address in spec.addresses]
     role = "control-plane" if spec.machine_type in _CONTROL_PLANE_TYPES else "worker"
     attributes = {"address": _select_node_address(addresses, configurations), "role": role}
@@ -166,8 +163,6 @@ def _select_node_address(addresses: Sequence[str], configurations: Sequence[Part
 
 
 def _extract_secrets(configurations: Iterable[Secret[str]]) -> SecretsBundle:
-    from meshlab.live.talos.secrets_bundle import SecretsBundle, SecretsBundleError, UnsupportedConfiguration
-
     problem = "no machine returned its Talos configuration, so the cluster cannot be imported"
     for text in configurations:
         try:
@@ -183,7 +178,6 @@ def _extract_secrets(configurations: Iterable[Secret[str]]) -> SecretsBundle:
 
 def _read_workloads(kubeconfig: Secret[str], router: AccessRouter, control_plane: Sequence[str]) -> Snapshot:
     """Read the objects that affect capacity. Raises `LiveError` if no API server responds."""
-    from meshlab.importers.snapshot.kinds import WORKLOAD_KINDS
     from meshlab.live.kubernetes import connect
     from meshlab.live.kubernetes_snapshot import read_kubernetes
 

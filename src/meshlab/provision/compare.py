@@ -18,13 +18,12 @@ from meshlab.base.single_flight import SingleFlightCache
 from meshlab.live.clients import describe_unbound
 from meshlab.provision.plan.plan import BOOTSTRAP_STEPS, Action, Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.state.client_requirements import get_required_systems
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import COMPLETION_KINDS
 from meshlab.provision.state.secret_store import SecretStoreError
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
-from meshlab.provision.systems.operations import create_operation
+from meshlab.provision.systems.operations import OPERATIONS, create_operation
 from meshlab.provision.systems.outcome import (
     Absent,
     Found,
@@ -198,7 +197,7 @@ def _probe_once(step: Step, context: OperationContext) -> ProbeOutcome:
     try:
         if context.probe_model:
             return context.probe_model(step, context)
-        if clients is not None and clients.aws is None and "aws" in get_required_systems(step):
+        if clients is not None and clients.aws is None and "aws" in step.declaration.systems:
             return Unreachable(describe_unbound("aws"))
         return create_operation(step).probe(context)
     except MissingPrerequisiteError as error:
@@ -273,7 +272,13 @@ def _decide_for_absent(
 
 def is_wait_step(step: Step) -> bool:
     """Return whether a step only waits for a condition and has no side effect."""
-    return isinstance(create_operation(step), WaitOperation)
+    operation = OPERATIONS.get(step.operation)  # Plans in format 1 name operations that this release lacks.
+    return operation is not None and issubclass(operation, WaitOperation)
+
+
+def is_read_only(step: Step) -> bool:
+    """Return whether a step is a check or a wait."""
+    return step.intent == "check" or is_wait_step(step)
 
 
 def has_only_checks(plan: Plan) -> bool:
@@ -283,9 +288,4 @@ def has_only_checks(plan: Plan) -> bool:
 
 def read_completed_steps(journal: Journal) -> frozenset[str]:
     """Return the ids of the steps that have completed since the cluster was last destroyed."""
-    generation = journal.read_generation()
-    return frozenset(
-        record.step
-        for record in journal.records()
-        if record.life == generation and record.kind in COMPLETION_KINDS
-    )
+    return frozenset(row.step for row in journal.read_current_records() if row.kind in COMPLETION_KINDS)

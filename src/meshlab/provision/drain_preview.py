@@ -17,17 +17,16 @@ from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from meshlab.base.messages.sanitize import join_truncated
+from meshlab.model import Topology, Workload
 from meshlab.model.failover import failover_assumptions, initial_placement
 from meshlab.model.health.serving import HealthyCluster, list_dependency_edges
 from meshlab.model.platform.budgets import find_budget
+from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.kubernetes.readiness import WorkloadsRecovered
 from meshlab.provision.systems.talos.rebooting import RebootMachine, UpgradeTalos
 
 if TYPE_CHECKING:
-    from meshlab.model import Topology, Workload
     from meshlab.model.scheduling.scheduler import Pod, Scheduler
-    from meshlab.provision.plan.plan import Plan
-    from meshlab.provision.plan.step import Step
 
 DrainAction = Literal["reboot", "drain", "remove"]
 EvictionOutcome = Literal["blocked", "pending", "waits", "moves"]
@@ -153,11 +152,6 @@ def _warn_missing_waits(plan: Plan) -> list[str]:
     return []
 
 
-def is_reboot(step: Step) -> bool:
-    """Return whether a step reboots a running machine: on request, or to apply a config change."""
-    return step.declaration.disruption.reboots
-
-
 def iter_batches(plan: Plan, topology: Topology) -> Iterator[Batch]:
     """Yield each group of machines that go down together. A drain that no uncordon follows is a removal."""
     uncordoned_nodes = {
@@ -171,7 +165,7 @@ def iter_batches(plan: Plan, topology: Topology) -> Iterator[Batch]:
                 yield Batch((step.id,), (machine,), "drain" if machine in uncordoned_nodes else "remove")
             elif step.declaration.disruption.drains and step.declaration.disruption.upgrades == "talos":
                 yield Batch((step.id,), (machine,), "drain")
-            elif is_reboot(step) and machine not in uncordoned_nodes:
+            elif step.declaration.disruption.reboots and machine not in uncordoned_nodes:
                 # Reboots with the same dependencies run together.
                 reboots.setdefault(tuple(step.needs), {})[step.id] = machine
     for machine_by_step in reboots.values():

@@ -6,12 +6,17 @@ from dataclasses import replace
 
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
+from meshlab.model.spec import dump, load_stored
 from meshlab.model.spec.talos_options import without_patches
+from meshlab.provision.approved_hardware import with_hardware
 from meshlab.provision.availability import Availability, has_been_up
-from meshlab.provision.compare import compare, compare_with_results, is_wait_step, read_completed_steps
-from meshlab.provision.formattable_disks import read_formattable_disks
+from meshlab.provision.compare import (
+    compare,
+    compare_with_results,
+    is_read_only,
+    read_completed_steps,
+)
 from meshlab.provision.guard.data import with_data_losses
-from meshlab.provision.key_recipients import read_key_recipients
 from meshlab.provision.observed_state import ObservedState, observe_cluster
 from meshlab.provision.ownership import NotOwned, check_plan, find_unowned
 from meshlab.provision.plan.builder import Mode, PlanBuilder
@@ -116,10 +121,7 @@ def build_plan(
         if compare_live:
             check_plan(plan, observed.context)
             plan = _with_losses(plan, builder, observed)
-    actions = {
-        step.id: Action.CHECK if step.intent == "check" or is_wait_step(step) else Action.CHANGE
-        for step in steps
-    }
+    actions = {step.id: Action.CHECK if is_read_only(step) else Action.CHANGE for step in steps}
     edits = {step: tuple(edit.masked() for edit in diffs) for step, diffs in builder.edits.items()}
     return replace(plan, actions=actions, edits=edits)
 
@@ -172,17 +174,7 @@ def _compare_and_check(plan: Plan, observed: ObservedState) -> Plan:
             raise NotOwned(unowned) from None
         raise
     check_plan(compared, context.with_changes(results=results))
-    return _with_hardware(compared, observed)
-
-
-def _with_hardware(plan: Plan, observed: ObservedState) -> Plan:
-    """Return the plan with the machines and the data disks that its approval names."""
-    completed_steps = read_completed_steps(observed.journal)
-    return replace(
-        plan,
-        key_recipients=read_key_recipients(plan, observed.context, completed_steps),
-        formattable_disks=read_formattable_disks(plan, observed.context),
-    )
+    return with_hardware(compared, observed)
 
 
 def _has_unapproved_machines(stored_plan: Plan, plan: Plan, observed: ObservedState) -> bool:
@@ -191,7 +183,7 @@ def _has_unapproved_machines(stored_plan: Plan, plan: Plan, observed: ObservedSt
     if stored_plan.key_recipients is None or run is None or run.outcome is not Outcome.NEEDS_YOU:
         return False
     try:
-        current = _with_hardware(compare(plan, observed.context, observed.journal), observed)
+        current = with_hardware(compare(plan, observed.context, observed.journal), observed)
     except StepFailed:  # The resumed run reports it.
         return False
     for machine, approved in stored_plan.formattable_disks.items():
@@ -215,7 +207,6 @@ def _is_same_request(stored_plan: Plan, new_plan: Plan, observed: ObservedState)
     An earlier release made that plan, or it leaves out what was unavailable.
     A run that failed is planned again instead, so that it gets this release's corrections.
     """
-    from meshlab.model.spec import dump, load_stored
 
     def make_request_key(plan: Plan) -> object:
         left_out = {name for item in stored_plan.unchecked for name in item.steps}

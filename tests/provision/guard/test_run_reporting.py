@@ -26,12 +26,13 @@ from meshlab.provision.guard.guard import GuardVerdict
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.preview import build_step_rows, summarize_plan
-from meshlab.provision.run.approval_summary import format_approval_summary, list_writes
-from meshlab.provision.run.attach import ProgressEvent, _write_run_directory
+from meshlab.provision.run.approval_summary import format_approval_summary
+from meshlab.provision.run.attach import _write_run_directory
+from meshlab.provision.run.change_summary import list_writes
 from meshlab.provision.run.progress import ProgressReporter
 from meshlab.provision.run.status import read_run_status
 from meshlab.provision.state.journal import Journal
-from meshlab.provision.state.records import Outcome, RecordKind
+from meshlab.provision.state.records import Outcome, Record, RecordKind
 from meshlab.provision.state.workspace import Workspace
 
 
@@ -255,7 +256,7 @@ def report_events(plan: Plan, *events: tuple[str, RecordKind, str]) -> list[str]
     lines: list[str] = []
     reporter = ProgressReporter(plan, (), lines.append)
     for number, (name, kind, text) in enumerate(events):
-        reporter.handle_event(ProgressEvent(number, 0.0, name, kind, text))
+        reporter.handle_event(Record(number, "run", name, kind, text=text))
     reporter.flush()
     return lines
 

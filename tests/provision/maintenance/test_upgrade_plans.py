@@ -20,7 +20,7 @@ from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.run.approval_summary import format_cautions
-from meshlab.provision.run.timelines import build_planned_timeline
+from support.provision.planned_timeline import build_planned_timeline
 
 
 def test_order_is_followers_then_leader_then_workers(cluster: Topology) -> None:

@@ -26,7 +26,8 @@ from meshlab.model.spec.load import parse
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.export.files import README_FILE
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.approval_summary import format_change_count, list_writes
+from meshlab.provision.run.approval_summary import format_change_count
+from meshlab.provision.run.change_summary import list_writes
 from meshlab.provision.systems.chains.running import DeployedChains
 from meshlab.provision.systems.talos.config_drift import diff_machine_config
 from meshlab.views.panels.components.step_preview import StepImpacts, render_step_preview

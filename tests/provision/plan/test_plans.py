@@ -20,13 +20,13 @@ from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import BadPlan, Plan, sort_topologically
 from meshlab.provision.plan.preview import build_step_rows, preview, summarize_plan
-from meshlab.provision.run.timelines import build_planned_timeline
-from meshlab.provision.run.tokens import client_token
+from meshlab.provision.run.attempt import client_token
 from meshlab.provision.state.records import find_open_intent
 from meshlab.provision.systems.aws.steps import build_plan_policy
 from meshlab.provision.systems.kubernetes.objects import diff_manifest
 from meshlab.provision.systems.operations import create_operation
 from support.exports import save_without_backups
+from support.provision.planned_timeline import build_planned_timeline
 
 
 @pytest.fixture

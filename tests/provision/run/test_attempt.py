@@ -244,7 +244,7 @@ def test_a_failed_rollout_stops_no_other_replica(
         harness.step("c", independent),
     )
     executor = harness.executor(plan, threading.Event())
-    executor._workers = 1  # so that the failure comes first
+    executor.workers = 1  # so that the failure comes first
     assert (executor.run(), len(restart.tokens), len(independent.tokens)) == (Outcome.FAILED, restarts, 1)
 
 

@@ -15,13 +15,14 @@ from meshlab.provision.compare import compare
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.run.executor import Executor
-from meshlab.provision.run.timelines import build_executed_timeline, build_planned_timeline
+from meshlab.provision.run.timelines import build_executed_timeline
 from meshlab.provision.state.approval import NotApproved, approve, format_approval_phrase
 from meshlab.provision.state.lease import Lease
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.workspace import Workspace
 from support.clock import WAIT_TIMEOUT_S
 from support.provision.operation_context import make_context, open_journal
+from support.provision.planned_timeline import build_planned_timeline
 
 
 def execute_plan(plan: Plan, target: Target, **options: object) -> Outcome:

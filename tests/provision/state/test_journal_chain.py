@@ -46,7 +46,7 @@ def journal_path(tmp_path: Path) -> Path:
                 journal.add(run, step, RecordKind.RESULT, data={"id": step})
             journal.set_outcome(run, Outcome.DONE)
         journal.end_generation()
-        journal.check(journal.head())
+        journal.check(journal.check())
     return workspace.journal
 
 
@@ -101,7 +101,7 @@ def test_the_first_broken_entry_is_named(journal_path: Path) -> None:
 
 def test_truncated_chain_does_not_match_seal(journal_path: Path) -> None:
     with Journal(journal_path) as journal:
-        sealed = journal.head()
+        sealed = journal.check()
     with sqlite3.connect(journal_path) as db:
         last = db.execute("SELECT max(seq) FROM chain").fetchone()[0]
         db.execute("DELETE FROM state WHERE name = 'life'")
@@ -118,7 +118,7 @@ def test_tampered_journal_cannot_be_resealed(journal_path: Path) -> None:
     store = SecretStore(journal_path.with_name("strongbox.bin"), journal_path.with_name("strongbox.key"))
     with Journal(journal_path) as journal:
         seal(journal, store)
-        last = int(journal.head().split()[0])
+        last = int(journal.check().split()[0])
         connection = sqlite3.connect(journal_path)
         with connection as db:  # undo the last change and remove its link
             db.execute("DELETE FROM state WHERE name = 'life'")

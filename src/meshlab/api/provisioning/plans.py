@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.api.arguments import explain_missing_extras
 from meshlab.api.provisioning.options import build_request, flags_to_keywords
-from meshlab.api.provisioning.runs import Run, advance_and_wait
+from meshlab.api.provisioning.runs import Run, advance_and_wait, make_reporter
 from meshlab.api.result import (
     Result,
     build_frame,
@@ -104,13 +104,8 @@ def plan(topology: Topology, target: Target | None, **options: Any) -> ClusterPl
     protect_this_process(Workspace.locate(target, topology.name).journal)
     topology = topology if request.destroy else with_running_versions(topology, target)
     run_plan = request.plan(topology, target, mode)
-    return ClusterPlan(
-        run_plan,
-        topology,
-        target,
-        tuple(evaluate_plan(run_plan, topology, target).values()),
-        request.leave_out,
-    )
+    verdicts = evaluate_plan(run_plan, topology, target)
+    return ClusterPlan(run_plan, topology, target, tuple(verdicts.values()), request.leave_out)
 
 
 @dataclass(frozen=True, repr=False)
@@ -280,10 +275,6 @@ class ClusterPlan(Result):
         """
         handle = RunHandle(self.plan, self.topology, self._require_target())
 
-        def report(line: str) -> None:
-            if progress:
-                print(line, flush=True)
-
         def refuse_without_phrase(phrase: str) -> str:
             raise NotApproved(f"this plan is not approved: review it, then pass approve={phrase!r}")
 
@@ -296,7 +287,7 @@ class ClusterPlan(Result):
                 override=None if override is None else str(override),
                 skip_checks=skip_checks,
                 replace_paused=replace,
-                report=report,
+                report=make_reporter(progress),
             ):
                 handle.reattach(until, pause_before_irreversible, step=step)
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import astuple
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api.arguments import Duration, explain_missing_extras, parse_duration
@@ -38,15 +39,16 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 
+def make_reporter(progress: bool) -> Callable[[str], None]:
+    """Return a function that prints a line of progress, or discards it."""
+    return partial(print, flush=True) if progress else lambda line: None
+
+
 def advance_and_wait(
     handle: RunHandle, advance: Callable[[], object], progress: bool, timeout_s: float | None = None
 ) -> None:
     """Call `advance` and block until the run is paused or done."""
-
-    def report(line: str) -> None:
-        if progress:
-            print(line, flush=True)
-
+    report = make_reporter(progress)
     watch(handle, report, advance, "plan.run.resume() continues", stop_on_hold=True, timeout_s=timeout_s)
 
 

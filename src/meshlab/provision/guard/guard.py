@@ -2,11 +2,16 @@
 
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
+from itertools import product
 
 from meshlab.model import RaftGroup, Topology
-from meshlab.provision.guard.membership import RaftMembers, VoterPlacement, get_disrupted_components
+from meshlab.provision.guard.membership import (
+    QuorumImpact,
+    RaftMembers,
+    VoterPlacement,
+    get_disrupted_components,
+)
 from meshlab.provision.guard.plan_evaluation import PlanEvaluator
-from meshlab.provision.guard.quorum_impact import QuorumImpact
 from meshlab.provision.guard.rule import GuardVerdict, QuorumRefusal, Refused, find_refusal
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
@@ -66,11 +71,12 @@ class Guard:
         ]
         if not groups:
             return None
-        return self._find_first_refusal(
-            step,
-            set(self._read_outages()).union(*(get_disrupted_components(other) for other in concurrent)),
-            groups,
-        )
+        down_components = set(self._read_outages()).union(*map(get_disrupted_components, concurrent))
+        for group, substep in product(groups, step.substeps):
+            impact = QuorumImpact(self.membership, group, self._read_members(group), substep, down_components)
+            if refusal := find_refusal(impact):
+                return refusal
+        return None
 
     def verdicts(self, plan: Plan) -> tuple[GuardVerdict, ...]:
         """Evaluate each step of a plan before it starts, considering outages and the effects of earlier steps.
@@ -79,7 +85,7 @@ class Guard:
         runner serializes conflicting steps.
         """
         try:
-            return PlanEvaluator(plan, self._compute_impact, self.membership, self._read_outages).verdicts()
+            return PlanEvaluator(plan, self._read_members, self.membership, self._read_outages).verdicts()
         except StepFailed as error:
             if not (plan.aws_only and error.unresponsive):
                 raise
@@ -105,16 +111,3 @@ class Guard:
         if refusals:
             reasons = "\n".join(f"  {refusal.step}: {refusal.reason}" for refusal in refusals)
             raise Refused(f"refused:\n{reasons}\nto proceed despite the risk, type: override {plan.short}")
-
-    def _find_first_refusal(
-        self, step: Step, down_components: Collection[str], groups: Iterable[RaftGroup]
-    ) -> QuorumRefusal | None:
-        refusals = (
-            find_refusal(self._compute_impact(substep, down_components, group))
-            for group in groups
-            for substep in step.substeps
-        )
-        return next((refusal for refusal in refusals if refusal), None)
-
-    def _compute_impact(self, step: Step, down_components: Collection[str], group: RaftGroup) -> QuorumImpact:
-        return QuorumImpact(self.membership, group, self._read_members(group), step, down_components)

@@ -20,12 +20,16 @@ from meshlab.model import RaftGroup, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import RaftMembers, VoterPlacement, list_guarded_groups
 from meshlab.provision.guard.rule import GuardVerdict
+from meshlab.provision.manifests.vault import NAMESPACE, STATEFUL_SET, list_pod_names
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.state.connections import Connections
+from meshlab.provision.state.secret_store import SecretStoreError
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.calls import get_peer_hosts
+from meshlab.provision.systems.vault import keys
+from meshlab.provision.systems.vault.operations import READ_AUTOPILOT_PERMISSIONS, allow_port_forward
 
 if TYPE_CHECKING:
     from meshlab.live.vault import Autopilot
@@ -140,8 +144,6 @@ class MembershipObserver:
 
     def _read_vault_members(self, group: RaftGroup) -> RaftMembers:
         """Read Vault's voters. If its pods cannot be listed, assume that every running machine's voter serves."""
-        from meshlab.provision.manifests.vault import STATEFUL_SET
-
         spec_members = RaftMembers.from_spec(group)
         pod_records = self._list_vault_pods()
         if pod_records is None:
@@ -180,8 +182,6 @@ class MembershipObserver:
         """List Vault's pods, with retries so that one lost response cannot hide a sealed pod."""
         from meshlab.live.kubernetes import KubernetesError
         from meshlab.live.kubernetes_snapshot import list_kind
-        from meshlab.provision.manifests.vault import NAMESPACE
-        from meshlab.provision.state.secret_store import SecretStoreError
 
         denied = "the quorum guard was denied access to Vault"
         try:
@@ -237,7 +237,6 @@ class MembershipObserver:
         """Return the autopilot state, or None if no pod can be queried with a token."""
         from meshlab.live.kubernetes import KubernetesError
         from meshlab.live.vault import VaultError
-        from meshlab.provision.systems.vault import keys
 
         clients = self._connections.target.clients
         has_bound_client = clients is not None and clients.vault is not None
@@ -293,9 +292,6 @@ def _query_concurrently[T](query: Callable[[str], T], names: list[str]) -> list[
 
 def get_guard_permissions(plan: Plan, topology: Topology) -> set[Permission]:
     """Return the permissions that the guard needs to inspect Vault, if the plan affects a Vault voter."""
-    from meshlab.provision.manifests.vault import NAMESPACE, list_pod_names
-    from meshlab.provision.systems.vault.operations import READ_AUTOPILOT_PERMISSIONS, allow_port_forward
-
     find_groups = VoterPlacement(topology).find_affected_groups
     voter_counts = [
         len(group.voters) for step in plan for group in find_groups(step) if group.engine != "etcd"

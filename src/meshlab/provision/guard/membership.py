@@ -4,7 +4,7 @@ Each of a step's `effects` gives the state of one component `during` and `after`
 component returns to its previous state.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -112,6 +112,45 @@ class VoterPlacement:
         }
 
 
+@dataclass(frozen=True)
+class QuorumImpact:
+    """The voters of a Raft group that serve before and during a step.
+
+    Parameters
+    ----------
+    down_components
+        The machines, zones and sites that are already down or that other steps take down.
+    """
+
+    membership: VoterPlacement
+    group: RaftGroup
+    members: RaftMembers
+    step: Step
+    down_components: Collection[str]
+
+    @property
+    def data_holders(self) -> frozenset[str]:
+        """The voters on running machines, which therefore have an accessible copy of the data."""
+        return self.membership.filter_up(self.members.voters, self.down_components)
+
+    @property
+    def serving_before(self) -> frozenset[str]:
+        """The voters that serve before the step."""
+        return self.data_holders - self.members.idle
+
+    @property
+    def serving_during(self) -> frozenset[str]:
+        """The voters that keep serving during the step."""
+        return self.membership.filter_up(self.serving_before, get_disrupted_components(self.step))
+
+    @property
+    def wiped_voters(self) -> frozenset[str]:
+        """The voters that lose their data in the step."""
+        return self.members.voters - self.membership.filter_up(
+            self.members.voters, get_removed_components(self.step)
+        )
+
+
 def get_disrupted_components(step: Step) -> set[str]:
     """Return the components that a step takes out of service, temporarily or permanently."""
     return {effect.component for effect in step.effects if effect.disturbs}
@@ -131,12 +170,14 @@ def get_removed_components(step: Step) -> set[str]:
     return {effect.component for effect in step.effects if effect.after is State.DOWN}
 
 
+def get_stopped_components(step: Step) -> set[str]:
+    """Return the components that a step leaves out of service."""
+    return {effect.component for effect in step.effects if effect.after and not effect.after.serving}
+
+
 def apply_effects(step: Step, down_components: set[str]) -> set[str]:
     """Return the components that are down after a step."""
-    stopped = {
-        effect.component for effect in step.effects if effect.after is not None and not effect.after.serving
-    }
     restored = {
         effect.component for effect in step.effects if effect.after is not None and effect.after.serving
     }
-    return (down_components | stopped) - restored
+    return (down_components | get_stopped_components(step)) - restored

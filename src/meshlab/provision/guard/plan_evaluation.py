@@ -12,14 +12,15 @@ from dataclasses import replace
 from meshlab.base.messages.sanitize import join_names
 from meshlab.model import RaftGroup, Topology
 from meshlab.provision.guard.membership import (
+    QuorumImpact,
     RaftMembers,
     VoterPlacement,
     apply_effects,
     get_disrupted_components,
+    get_stopped_components,
     get_unsealed_machines,
     list_guarded_groups,
 )
-from meshlab.provision.guard.quorum_impact import QuorumImpact
 from meshlab.provision.guard.risk import compute_margin
 from meshlab.provision.guard.rule import GuardVerdict, Ruling, find_refusal, format_ruling
 from meshlab.provision.plan.plan import Action, Plan
@@ -27,17 +28,12 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.omni.clusters import OmniClusterReady, SyncOmniCluster
 from meshlab.provision.systems.operations import OPERATIONS
 
-ImpactFactory = Callable[[Step, Collection[str], RaftGroup], QuorumImpact]
-"""Returns a step's impact on a Raft group, given the components that are down."""
-
 
 def find_bootstrap_steps(plan: Plan, topology: Topology) -> dict[str, str]:
     """Return the id of the step that bootstraps each Raft group. Groups without one already exist."""
     if plan.purpose != "bring-up":
         return {}
-    step_by_engine = {
-        _get_bootstrapped_engine(step): step.id for step in plan if _get_bootstrapped_engine(step)
-    }
+    step_by_engine = {_get_bootstrapped_engine(step): step.id for step in plan}
     return {
         group.name: step_by_engine[group.engine]
         for group in list_guarded_groups(topology)
@@ -76,12 +72,7 @@ def find_teardown_groups(plan: Plan, topology: Topology) -> frozenset[str]:
         return frozenset(group.name for step in plan for group in membership.find_affected_groups(step))
     if plan.purpose != "destroy":
         return frozenset()
-    removed = {
-        effect.component
-        for step in plan
-        for effect in step.effects
-        if effect.after is not None and not effect.after.serving
-    }
+    removed = {name for step in plan for name in get_stopped_components(step)}
 
     def is_removed(name: str) -> bool:
         machine = topology.machine(name)
@@ -105,11 +96,6 @@ def find_uncreated_components(plan: Plan) -> frozenset[str]:
     return frozenset(effect.component for step in creations for effect in step.effects if effect.after)
 
 
-def list_effective_changes(plan: Plan) -> tuple[Step, ...]:
-    """Return the plan's changes with their actual effects. Changing only a live setting takes nothing down."""
-    return tuple(map(plan.resolve_effects, plan.changes))
-
-
 class PlanEvaluator:
     """Compute the guard's verdict on every step of a plan.
 
@@ -122,18 +108,18 @@ class PlanEvaluator:
     def __init__(
         self,
         plan: Plan,
-        make_impact: ImpactFactory,
+        read_members: Callable[[RaftGroup], RaftMembers],
         membership: VoterPlacement,
         read_outages: Callable[[], Iterable[str]],
     ) -> None:
         self._plan = plan
         self._membership = membership
-        self._make_impact = make_impact
+        self._read_members = read_members
         topology = membership.topology
         self._bootstrap_steps = find_bootstrap_steps(plan, topology)
         self._bootstrapped_groups = find_bootstrapped_groups(plan, topology)
         self._teardown_groups = find_teardown_groups(plan, topology)
-        self._changes = list_effective_changes(plan)
+        self._changes = tuple(map(plan.resolve_effects, plan.changes))
         self._disruptive_steps = {
             step.id: step for step in self._changes if membership.find_affected_groups(step)
         }
@@ -216,7 +202,7 @@ class PlanEvaluator:
         # A group that is being destroyed is not contacted: it may be unreachable, and its state decides nothing.
         if self._plan.purpose == "destroy" and group.name in self._teardown_groups:
             return QuorumImpact(self._membership, group, RaftMembers.from_spec(group), step, down_components)
-        impact = self._make_impact(step, down_components, group)
+        impact = QuorumImpact(self._membership, group, self._read_members(group), step, down_components)
         # Earlier steps may bring a voter back that does not respond now, and wait for it.
         return replace(
             impact, members=replace(impact.members, unread=impact.members.unread - impact.serving_before)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from itertools import product
 
 from meshlab.model import Component, Topology
-from meshlab.provision.guard.quorum_impact import QuorumImpact
+from meshlab.provision.guard.membership import QuorumImpact
 
 _QUANTILE_COUNT = 9
 """The number of equally likely durations that approximate a step's duration distribution."""
@@ -44,9 +44,6 @@ class QuorumMargin:
         return (
             f"{margin}; risk of losing quorum during the step: 1 in {_round_to_two_digits(1 / self.risk):,}"
         )
-
-    def to_dict(self) -> dict[str, float | str]:
-        return {"group": self.group, "before": self.before, "meanwhile": self.meanwhile, "risk": self.risk}
 
 
 def compute_margin(impact: QuorumImpact) -> QuorumMargin:

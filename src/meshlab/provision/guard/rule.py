@@ -7,14 +7,18 @@ running machines with the group's data. An idle voter is up but does not take pa
 """
 
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from typing import Any, Literal
 
 from meshlab.base.messages.sanitize import join_names, join_truncated
 from meshlab.model import MeshlabError
 from meshlab.model.health.forks import assume_upgraded
-from meshlab.provision.guard.membership import RaftMembers, VoterPlacement, get_disrupted_components
-from meshlab.provision.guard.quorum_impact import QuorumImpact
+from meshlab.provision.guard.membership import (
+    QuorumImpact,
+    RaftMembers,
+    VoterPlacement,
+    get_disrupted_components,
+)
 from meshlab.provision.guard.risk import QuorumMargin
 
 Ruling = Literal["untouched", "not-founded", "safe", "declared", "refused"]
@@ -58,7 +62,7 @@ class GuardVerdict:
 
     def to_dict(self) -> dict[str, Any]:
         document: dict[str, Any] = {"ruling": self.ruling, "text": self.text, "group": self.group}
-        return document | ({"margins": [margin.to_dict() for margin in self.margins]} if self.margins else {})
+        return document | ({"margins": list(map(asdict, self.margins))} if self.margins else {})
 
 
 def find_refusal(impact: QuorumImpact) -> QuorumRefusal | None:

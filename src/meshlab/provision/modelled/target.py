@@ -1,16 +1,15 @@
 """A target whose state and clients are those of a modelled cluster, so that every kind of plan can be made for it."""
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Iterable
 from contextlib import nullcontext
 from functools import cached_property, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 
 from meshlab.base.single_flight import SingleFlightCache
 from meshlab.live.clients import Clients
+from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
 from meshlab.live.vault import Health, Seal
@@ -43,9 +42,6 @@ from meshlab.provision.systems.session import ModelTarget
 from meshlab.provision.systems.talos.configuration import ApplyConfiguration
 from meshlab.provision.systems.vault.initialization import InitializeVault
 from meshlab.provision.systems.vault.keys import INIT_REPLY
-
-if TYPE_CHECKING:
-    from meshlab.live.talos.secrets_bundle import SecretsBundle
 
 _SECRETS = SingleFlightCache()
 """Machines are probed in threads, and both sides of each comparison must get the same secrets."""
@@ -138,8 +134,6 @@ class _ModelledConnections(Connections):
 
 def _generate_talos_secrets() -> SecretsBundle:
     """An RSA key would take a second."""
-    from meshlab.live.talos.secrets_bundle import SecretsBundle
-
     return SecretsBundle.generate(service_account_key="ecdsa")
 
 
@@ -165,8 +159,9 @@ class _CompletedJournal(Journal):
         super().__init__(folder / "journal", prepare=_refuse_write)
         # It lives as long as its target, which nothing closes.
         weakref.finalize(self, self._db.close)
-        self._records = [_build_record("", RecordKind.INTENT)]
-        self._records += [_build_record(step, RecordKind.RESULT) for step in cluster.completed_steps]
+        record = partial(Record, 0, "model", attempt=1, data={"owner": OWNER_ID})
+        self._records = [record("", RecordKind.INTENT)]
+        self._records += [record(step, RecordKind.RESULT) for step in cluster.completed_steps]
 
     def records(self, run: str | None = None, *, after: int = 0) -> list[Record]:
         return self._records
@@ -174,24 +169,6 @@ class _CompletedJournal(Journal):
 
 def _refuse_write() -> NoReturn:
     raise AssertionError("planning must not write to the journal")
-
-
-def _build_record(step: str, kind: RecordKind) -> Record:
-    return Record(
-        seq=0,
-        run="model",
-        step=step,
-        kind=kind,
-        attempt=1,
-        life=0,
-        token="",
-        natural_key="",
-        request_id="",
-        time=0.0,
-        fence=0,
-        text="",
-        data={"owner": OWNER_ID},
-    )
 
 
 class _VaultServer:

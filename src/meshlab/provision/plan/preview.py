@@ -1,19 +1,13 @@
 """Format plans and steps as text and tables."""
 
-from __future__ import annotations
-
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any, Literal
+from collections.abc import Iterable, Mapping
+from typing import Any, Literal
 
 from meshlab.base.units import humanize_duration
 from meshlab.live.talos.setting_effects import EFFECT_DESCRIPTIONS
 from meshlab.provision.plan.changes import RESTARTING_EFFECTS, list_lost, sort_edits
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
 
 IRREVERSIBLE_WARNING = "This step cannot be undone."
 

@@ -22,7 +22,6 @@ from meshlab.importers.snapshot import Snapshot
 from meshlab.live import permission
 from meshlab.model import MeshlabError, Topology
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.provision.drain_preview import is_reboot
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.protection.applications import (
@@ -122,7 +121,7 @@ class Observer:
     def track(self, step: Step) -> Iterator[None]:
         """Count the pods of a node as down from the moment that a step reboots it."""
         containers = set()
-        reboots = is_reboot(step) or step.runs(UpgradeTalos)
+        reboots = step.declaration.disruption.reboots or step.runs(UpgradeTalos)
         for effect in step.effects if reboots else ():
             node = find_node(self._snapshot, effect.component, step.declaration.address)
             pods = self._snapshot.get_records("Pod")

@@ -10,8 +10,7 @@ from meshlab.provision.plan.data_loss import format_data_losses
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import format_estimate
 from meshlab.provision.run.applied_spec import SpecEdits
-from meshlab.provision.run.change_summary import format_plan_changes
-from meshlab.provision.run.change_summary import list_writes as list_writes
+from meshlab.provision.run.change_summary import format_plan_changes, list_writes
 from meshlab.provision.run.stops import is_irreversible
 from meshlab.provision.run.timelines import estimate_remaining_s
 from meshlab.provision.systems.chains.resync import describe_resyncs

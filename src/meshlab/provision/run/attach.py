@@ -17,12 +17,13 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from meshlab.base.folders.durable import make_folder, sync
 from meshlab.base.units import humanize_duration
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Timeline, Topology
+from meshlab.model.spec import dump, load_stored
 from meshlab.model.spec.logins import mask_chain_logins
 from meshlab.model.spec.talos_options import without_patches
 from meshlab.provision.guard.live_membership import open_live_guard
@@ -31,15 +32,15 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.protection.observation import ObservedInterruption, read_interruptions
 from meshlab.provision.run.handover import take_over
 from meshlab.provision.run.runner_thread import RunnerThread, mark_in_process
-from meshlab.provision.run.status import CLOSED_OUTCOMES, RunStatus, compute_step_states, find_remote_runner
+from meshlab.provision.run.status import RunStatus, compute_step_states, find_remote_runner
 from meshlab.provision.run.stops import StopPoints, check_stop, next_steps, update_stops
 from meshlab.provision.run.timelines import build_executed_timeline
 from meshlab.provision.state.approval import Approval, NotApproved, consume, format_approval_phrase
 from meshlab.provision.state.client_requirements import require_clients
 from meshlab.provision.state.hung_writer import protect_this_process
-from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.journal import Journal, JournalRun
 from meshlab.provision.state.lease import is_runner_alive, is_runner_hung
-from meshlab.provision.state.records import Outcome, Record, RecordKind
+from meshlab.provision.state.records import Outcome, Record
 from meshlab.provision.state.seal import seal, verify
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import ClientsRequired, RunDirectory, Workspace
@@ -53,22 +54,6 @@ QUIET_POLL_S = 0.5
 DOWNLOAD_INTERVAL_S = 3.0
 START_TIMEOUT_S = 300.0
 """Generous, because a busy machine starts processes slowly. A runner that exits is noticed immediately."""
-
-
-@dataclass(frozen=True)
-class ProgressEvent:
-    """An event in a run, such as a step starting, waiting, completing or failing."""
-
-    seq: int
-    """The journal record's sequence number, which `RunHandle.follow` accepts as `after`."""
-    time: float
-    step: str
-    kind: RecordKind
-    text: str
-
-    @classmethod
-    def from_record(cls, record: Record) -> ProgressEvent:
-        return cls(record.seq, record.time, record.step, record.kind, record.text)
 
 
 class RunStillOpen(MeshlabError):
@@ -144,7 +129,7 @@ def start_or_attach(
             journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
         if override is not None:
             consume(override, plan, journal, plan.run)
-    if existing_run is not None and existing_run.outcome in CLOSED_OUTCOMES:
+    if existing_run is not None and existing_run.outcome.closed:
         return handle
     if existing_run is None or stops == StopPoints():
         handle.release_hold()
@@ -202,8 +187,7 @@ class RunHandle:
     @property
     def started(self) -> bool:
         """Whether the plan has been approved and its run is in the journal."""
-        with self._open_journal() as journal:
-            return journal.run(self.plan.run) is not None
+        return self._read_run() is not None
 
     @property
     def in_process(self) -> bool:
@@ -237,15 +221,13 @@ class RunHandle:
 
     @property
     def outcome(self) -> Outcome:
-        with self._open_journal() as journal:
-            run = journal.run(self.plan.run)
+        run = self._read_run()
         return run.outcome if run else Outcome.PENDING
 
     @property
     def text(self) -> str:
         """The reason for the run's state, if it is not done."""
-        with self._open_journal() as journal:
-            run = journal.run(self.plan.run)
+        run = self._read_run()
         return run.text if run else ""
 
     def step(self) -> None:
@@ -358,7 +340,7 @@ class RunHandle:
 
     def _has_failed(self) -> bool:
         outcome = self.outcome
-        return outcome.final and outcome not in CLOSED_OUTCOMES
+        return outcome.final and not outcome.closed
 
     def _start_thread(self) -> threading.Thread:
         mark_in_process(self._directory)
@@ -397,7 +379,7 @@ class RunHandle:
 
     def pause(self) -> None:
         """`hold` the run if it is open: the flag is per cluster and must not pause another run."""
-        if self.started and self.outcome not in CLOSED_OUTCOMES:
+        if self.started and not self.outcome.closed:
             self.hold()
 
     def end(self) -> bool:
@@ -417,8 +399,8 @@ class RunHandle:
 
     def follow(
         self, after: int = 0, *, stop_on_hold: bool = False, timeout_s: float | None = None
-    ) -> Iterator[ProgressEvent]:
-        """Yield the run's events after sequence number `after`, until it ends, is at a stop point or has no runner.
+    ) -> Iterator[Record]:
+        """Yield the run's records after sequence number `after`, until it ends, is at a stop point or has no runner.
 
         A runner that hangs is replaced once, when its lease has run out.
 
@@ -445,7 +427,7 @@ class RunHandle:
             records = self.records(after)
             for record in records:
                 after = record.seq
-                yield ProgressEvent.from_record(record)
+                yield record
             if finished and not records:
                 return
             if not finished and timeout_s is not None and time.monotonic() - started_at >= timeout_s:
@@ -461,7 +443,7 @@ class RunHandle:
         with self._open_journal() as journal:
             runs = journal.runs()
             on_hold = journal.held
-        closed = {run.run for run in runs if run.outcome in CLOSED_OUTCOMES}
+        closed = {run.run for run in runs if run.outcome.closed}
         if self.plan.run in closed:
             return len(closed) < len(runs)  # the runner belongs to another run
         return (stop_on_hold or not on_hold) and self.paused
@@ -495,6 +477,10 @@ class RunHandle:
         """Return the predicted and the observed interruption of each application that the run affected."""
         return read_interruptions(self._directory.path)
 
+    def _read_run(self) -> JournalRun | None:
+        with self._open_journal() as journal:
+            return journal.run(self.plan.run)
+
     def _open_journal(self) -> Journal:
         if self._workspace.journal.exists():
             # From now on, a deleted directory is an error and must not read as a new cluster.
@@ -508,7 +494,7 @@ def list_open_runs(target: Target, cluster: str) -> list[str]:
     if not path.exists():
         return []
     with Journal(path) as journal:
-        return [run.run for run in journal.runs() if run.outcome not in CLOSED_OUTCOMES]
+        return [run.run for run in journal.runs() if not run.outcome.closed]
 
 
 def find_open_plan(target: Target, cluster: str, matches: Callable[[Plan], bool]) -> Plan | None:
@@ -538,8 +524,6 @@ def find_finished_run(target: Target, plan: Plan) -> RunHandle | None:
 
 def attach(target: Target, cluster: str, run: str, *, runner: Sequence[str] = RUNNER_COMMAND) -> RunHandle:
     """Attach to a run by id, using its saved plan and topology."""
-    from meshlab.model.spec import load_stored
-
     directory = Workspace(target.cluster_directory(cluster)).run(run)
     return RunHandle(Plan.load(directory.plan), load_stored(directory.topology), target, runner)
 
@@ -547,7 +531,7 @@ def attach(target: Target, cluster: str, run: str, *, runner: Sequence[str] = RU
 def _supersede_other_runs(journal: Journal, workspace: Workspace, current_run: str) -> None:
     """Supersede all other unfinished runs, or raise `RunStillOpen` if a runner is active."""
     for run in journal.runs():
-        if run.run == current_run or run.outcome in CLOSED_OUTCOMES:
+        if run.run == current_run or run.outcome.closed:
             continue
         if is_runner_alive(workspace):
             if run.outcome is Outcome.HELD:
@@ -564,8 +548,6 @@ def _supersede_other_runs(journal: Journal, workspace: Workspace, current_run: s
 
 def _write_run_directory(directory: RunDirectory, plan: Plan, topology: Topology, target: Target) -> None:
     """Write the runner's input files atomically and durably. A concurrent command may do the same."""
-    from meshlab.model.spec import dump
-
     scratch = RunDirectory(directory.path.with_name(f".{plan.run}.{secrets.token_hex(4)}"))
     make_folder(scratch.path)
     plan.save(scratch.plan)

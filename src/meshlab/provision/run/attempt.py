@@ -8,12 +8,15 @@ already exists is "adopted": it completes without acting.
 `reaction` is "retry", "unknown" (the call may have had an effect), "needs-you" (an operator must act) or "stop".
 """
 
+import base64
+import hashlib
 import random
 import time
 import traceback
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
+from typing import Any
 
 from meshlab.base.errors import LiveError
 from meshlab.provision.guard.data import DestroyGate, guard_data
@@ -21,8 +24,7 @@ from meshlab.provision.guard.gate import QuorumGate, StepRefused
 from meshlab.provision.ownership import check_step
 from meshlab.provision.plan.step import Step
 from meshlab.provision.protection.gate import ApplicationGate
-from meshlab.provision.run.resolve import resolve
-from meshlab.provision.run.tokens import client_token
+from meshlab.provision.run.resolve import format_timestamp, resolve
 from meshlab.provision.state.journal import Fenced, Journal, JournalError
 from meshlab.provision.state.records import COMPLETION_KINDS, Record, RecordKind, find_open_intent
 from meshlab.provision.state.secret_store import SecretStoreError
@@ -80,7 +82,9 @@ class StepAttempt:
         """Complete the step and return its result. A failure is journaled and raised as `StepFailed`."""
         try:
             return self._execute()
-        except (StepFailed, Fenced, JournalError) as error:
+        except Fenced, JournalError:
+            raise
+        except StepFailed as error:
             if self._was_stopped(error):
                 raise StepStopped(str(error)) from None
             self._record_failure(error)
@@ -95,9 +99,9 @@ class StepAttempt:
             self._record_failure(failure)
             raise failure from None
 
-    def _was_stopped(self, error: Exception) -> bool:
+    def _was_stopped(self, error: StepFailed) -> bool:
         """Return whether the step ended because the run was stopped. Its intent then stays open, as after a crash."""
-        if not (isinstance(error, StepFailed) and self._context.stop.is_set()):
+        if not self._context.stop.is_set():
             return False
         # The next attempt must know of a spent token, and of an irreversible call that had no effect.
         must_record = error.spent or (self._step.irreversible and error.reaction == "retry")
@@ -139,11 +143,10 @@ class StepAttempt:
 
     def _read_history(self) -> list[Record]:
         """Return this step's records from all runs since the cluster was last destroyed."""
-        return [
-            record
-            for record in self._journal.records()
-            if record.step == self._step.id and record.life == self._journal.read_generation()
-        ]
+        return [record for record in self._journal.read_current_records() if record.step == self._step.id]
+
+    def _record(self, kind: RecordKind, text: str, **fields: Any) -> None:
+        self._journal.add(self._run, self._step.id, kind, text, attempt=self._attempts, **fields)
 
     def _read_with_retries[T](self, call: Callable[[], T]) -> T:
         """Make a read-only call, retrying transient failures."""
@@ -167,15 +170,13 @@ class StepAttempt:
             if self._step.intent == "remove":
                 return None  # attempting the removal is harmless if the resource does not exist
             raise StepFailed(f"{self._step.title}: {probe.reason}", "needs-you")
-        matches = isinstance(probe, Found) and not probe.differs
         if isinstance(probe, Unreachable):
             # Only operations that wait for their host themselves report this, so proceed to run the step.
             self._context.report_progress(probe.reason)
             return None
         if self._step.intent == "remove":
             return None if isinstance(probe, Found) else self._adopt("already removed", Result())
-        if matches:
-            assert isinstance(probe, Found)
+        if isinstance(probe, Found) and not probe.differs:
             return self._adopt("already in place", probe.result)
         return None
 
@@ -205,9 +206,7 @@ class StepAttempt:
             return adopted
         if resolution.verdict == "needs-you":
             raise StepFailed(resolution.reason, "needs-you")
-        self._journal.add(
-            self._run, self._step.id, RecordKind.NEVER_HAPPENED, resolution.reason, attempt=self._attempts
-        )
+        self._record(RecordKind.NEVER_HAPPENED, resolution.reason)
         return None
 
     def _refuse_repetition(self, history: list[Record]) -> None:
@@ -216,7 +215,7 @@ class StepAttempt:
             return
         completions = [record for record in history if record.kind in COMPLETION_KINDS]
         if completions:
-            timestamp = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(completions[-1].time))
+            timestamp = format_timestamp(completions[-1].time)
             raise StepFailed(
                 f"{self._step.title}: the journal records this step as done at {timestamp} (run {completions[-1].run}),"
                 " but its result is missing. The step cannot be repeated. Restore a snapshot with --recover and"
@@ -267,12 +266,9 @@ class StepAttempt:
         context = self._make_context()
         marks_resources = self._operation.marks_resources and self._step.intent == "ensure"
         self._on_boundary("before-intent", self._step.id)
-        self._journal.add(
-            self._run,
-            self._step.id,
+        self._record(
             RecordKind.INTENT,
             self._step.title,
-            attempt=self._attempts,
             token=context.token,
             natural_key=self._step.natural_key,
             data={"owner": context.ownership.owner_id()} if marks_resources else {},
@@ -283,9 +279,7 @@ class StepAttempt:
             # An earlier attempt whose intent is still open may have had an effect.
             if find_open_intent(self._read_history()[:-1]) is None:
                 reason = "not started, because its intent could not be uploaded"
-                self._journal.add(
-                    self._run, self._step.id, RecordKind.NEVER_HAPPENED, reason, attempt=self._attempts
-                )
+                self._record(RecordKind.NEVER_HAPPENED, reason)
             raise
         if self._step.intent == "remove":
             result = self._operation.undo(context)
@@ -295,12 +289,9 @@ class StepAttempt:
         if self._step.intent == "check" and result.passed is False:
             raise VerificationFailed(f"{self._step.title}: {result.message or 'a check failed'}", result)
         self._on_boundary("before-result", self._step.id)
-        self._journal.add(
-            self._run,
-            self._step.id,
+        self._record(
             RecordKind.RESULT,
             result.message,
-            attempt=self._attempts,
             token=context.token,
             request_id=result.request_id,
             data=result.to_stored(),
@@ -320,16 +311,10 @@ class StepAttempt:
     def _adopt(self, reason: str, result: Result) -> Result:
         if self._step.intent != "remove":
             self._check_ownership(writing=False)
-        self._journal.add(
-            self._run, self._step.id, RecordKind.ADOPTED, reason, attempt=self._attempts, data=result.to_stored(),
-            natural_key=self._step.natural_key,
-        )  # fmt: skip
+        self._record(RecordKind.ADOPTED, reason, data=result.to_stored(), natural_key=self._step.natural_key)
         return result
 
-    def _record_failure(self, error: BaseException) -> None:
-        if isinstance(error, (Fenced, JournalError)):
-            return
-        assert isinstance(error, StepFailed)
+    def _record_failure(self, error: StepFailed) -> None:
         if error.spent:
             self._token_generation += 1
         kind = RecordKind.NEEDS_YOU if error.reaction == "needs-you" else RecordKind.FAILED
@@ -338,15 +323,7 @@ class StepAttempt:
         data = {"reaction": error.reaction, "spent": error.spent}
         if isinstance(error, VerificationFailed):
             data |= error.result.to_stored()
-        self._journal.add(
-            self._run,
-            self._step.id,
-            kind,
-            str(error),
-            attempt=self._attempts,
-            request_id=error.request_id,
-            data=data,
-        )
+        self._record(kind, str(error), request_id=error.request_id, data=data)
 
     def _back_off(self, backoff_s: float, reason: str) -> float:
         """Wait with jitter, and return the next backoff in seconds."""
@@ -372,3 +349,13 @@ def _describe_unexpected_error(error: BaseException) -> str:
     frames = traceback.extract_tb(error.__traceback__)
     location = f" at {Path(frames[-1].filename).name}:{frames[-1].lineno}" if frames else ""
     return f"unexpected {type(error).__name__}{location}"
+
+
+def client_token(run: str, logical_id: str, generation: int) -> str:
+    """Derive a deterministic token of at most 64 ASCII characters.
+
+    EC2 binds a token to the first call's parameters until at least 24 h after the resource is deleted. An
+    attempt with different parameters therefore needs a new `generation`.
+    """
+    digest = hashlib.sha256(f"{run}\0{logical_id}\0{generation}".encode()).digest()
+    return "meshlab-" + base64.b32encode(digest).decode().rstrip("=").lower()

@@ -5,12 +5,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from meshlab.base.messages.sanitize import format_count
+from meshlab.provision.compare import is_read_only
 from meshlab.provision.plan.changes import sort_edits
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.systems.interface import WaitOperation
-from meshlab.provision.systems.operations import OPERATIONS
 
 _UNFINISHED_STATES = ("working", "failed", "needs-you")
 _MAX_EDIT_CHARS = 40
@@ -55,10 +54,7 @@ def _summarize_edits(edits: Sequence[FieldDiff]) -> str:
 
 
 def _list_changing_steps(plan: Plan, states: Mapping[str, str]) -> list[Step]:
-    steps = [step for step in plan if states[step.id] in ("done", *_UNFINISHED_STATES) and _writes(step)]
+    steps = [
+        step for step in plan if states[step.id] in ("done", *_UNFINISHED_STATES) and not is_read_only(step)
+    ]
     return sorted(steps, key=lambda step: step.id not in plan.edits)
-
-
-def _writes(step: Step) -> bool:
-    operation = OPERATIONS.get(step.operation)  # Plans in format 1 name operations that no longer exist.
-    return step.intent != "check" and not (operation and issubclass(operation, WaitOperation))

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError
-from meshlab.provision.compare import is_wait_step
+from meshlab.provision.compare import is_read_only
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.distributed_lease import DistributedLease
@@ -20,13 +20,9 @@ from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.vault.operations import UnsealVault
 
 
-def _is_changing(step: Step) -> bool:
-    return step.intent != "check" and not is_wait_step(step)
-
-
 def describe_offline_refusal(plan: Plan, step: Step) -> str:
     """Say why a step must not run without the bucket; "" if it may."""
-    if plan.purpose == "recovery" or step.runs(UnsealVault) or not _is_changing(step):
+    if plan.purpose == "recovery" or step.runs(UnsealVault) or is_read_only(step):
         return ""
     return f"--offline allows only unsealing and --recover, not the step {step.id} ({step.title})"
 
@@ -92,7 +88,7 @@ class Checkpoints:
         step = self._plan[step_id]
         if boundary in ("after-intent", "after-result"):
             self.upload()
-        elif boundary == "before-intent" and self._shared is None and _is_changing(step):
+        elif boundary == "before-intent" and self._shared is None and not is_read_only(step):
             is_offline = self._target.state is not None
             if is_offline and (refusal := describe_offline_refusal(self._plan, step)):
                 raise StepFailed(refusal)

@@ -160,17 +160,18 @@ class DistributedLease:
     ) -> None:
         self._get_copy = get_copy
         self._required = required
-        self._backend = backend
+        self.backend = backend
         self._describe_progress = describe_progress
         self._lease_s = lease_s
         self._clock = clock
         self._identity = make_identity(workspace)
         self._last_observed = _Observation(version=None, seen_at=0.0)
-        self._acquired = False
+        self.acquired = False
         """Whether this object has ever held the lease."""
         self._renewed_at = _Instant(0.0, 0.0)
         """When the last successful write began."""
-        self._error: MeshlabError | None = None
+        self.error: MeshlabError | None = None
+        """The backend's last failure."""
         self._lag = ""
         """Why this copy of the state is behind the lease's revision."""
         self._lock = threading.Lock()
@@ -199,10 +200,10 @@ class DistributedLease:
                     " Follow its progress with `meshlab status --follow`"
                 )
             self._stop_event.wait(self._lease_s / 10)
-        if isinstance(self._error, LeaseForbidden):
-            raise Busy(f"cannot check whether another run is active on this cluster: {self._error}")
-        if self._required and not self._acquired:
-            raise JournalError(str(self._error))
+        if isinstance(self.error, LeaseForbidden):
+            raise Busy(f"cannot check whether another run is active on this cluster: {self.error}")
+        if self._required and not self.acquired:
+            raise JournalError(str(self.error))
         self._renewal_thread = threading.Thread(target=self._renew, name="turn", daemon=True)
         self._renewal_thread.start()
         return self
@@ -220,32 +221,18 @@ class DistributedLease:
             self._write(lease, holder="")
 
     @property
-    def acquired(self) -> bool:
-        """Whether the lease has been held at any time."""
-        return self._acquired
-
-    @property
-    def backend(self) -> LeaseBackend:
-        return self._backend
-
-    @property
-    def error(self) -> MeshlabError | None:
-        """The backend's last failure."""
-        return self._error
-
-    @property
     def is_configured(self) -> bool:
         """False for the Lease of a cluster that has no kubeconfig."""
-        return self._acquired or not isinstance(self._error, SecretStoreError)
+        return self.acquired or not isinstance(self.error, SecretStoreError)
 
     @property
     def is_unreachable(self) -> bool:
         """Whether the backend is configured, and has never granted the lease."""
-        return self.is_configured and not self._acquired
+        return self.is_configured and not self.acquired
 
     def is_held(self) -> bool:
         """Return whether the lease is ours. It is renewed first, unless that has happened recently."""
-        is_fresh = self._acquired and self._get_age_s() <= self._lease_s / 2
+        is_fresh = self.acquired and self._get_age_s() <= self._lease_s / 2
         return is_fresh or self.try_acquire_or_renew() == "ours"
 
     def renew_soon(self) -> None:
@@ -256,7 +243,7 @@ class DistributedLease:
         """Raise `Fenced` after a takeover, or `JournalError` if a required lease may expire and cannot be renewed."""
         while self._required and not self.other_holder and self._get_age_s() > self._lease_s / 2:
             if self.try_acquire_or_renew() == "unknown":
-                raise self._error if isinstance(self._error, JournalError) else JournalError(str(self._error))
+                raise self.error if isinstance(self.error, JournalError) else JournalError(str(self.error))
         if self._lag:
             raise Fenced(self._lag)
         if self.other_holder:
@@ -271,7 +258,7 @@ class DistributedLease:
             started_at = _Instant(self._clock(), time.time())
             ownership = self._try_acquire_or_renew()
             if ownership == "ours":
-                self._acquired = True
+                self.acquired = True
                 self._renewed_at = started_at
             return ownership
 
@@ -282,15 +269,13 @@ class DistributedLease:
         if _get_holder(lease) not in ("", self._identity):
             version = lease["metadata"]["resourceVersion"]
             if version != self._last_observed.version:
-                if (
-                    self._acquired or self._last_observed.version
-                ):  # the other holder has taken over or renewed
+                if self.acquired or self._last_observed.version:  # The other holder took over or renewed.
                     self.other_holder = describe_lease(lease)
                 self._last_observed = _Observation(version, self._clock())
                 return "another's"
             if self._clock() - self._last_observed.seen_at < self._lease_s:
                 return "another's"
-        if self._required and self._acquired and _get_holder(lease) != self._identity:
+        if self._required and self.acquired and _get_holder(lease) != self._identity:
             self.other_holder = "another run has taken over this cluster"
             return "another's"
         copy = self._get_copy()
@@ -300,9 +285,9 @@ class DistributedLease:
     def _read(self) -> dict[str, Any] | None:
         """Return the lease, or None if it cannot be read."""
         try:
-            return self._backend.read()
+            return self.backend.read()
         except MeshlabError as error:
-            self._error = error
+            self.error = error
             return None
 
     def _write(self, lease: dict[str, Any], holder: str) -> LeaseOwnership:
@@ -324,9 +309,9 @@ class DistributedLease:
         }
         metadata = lease["metadata"] | {"annotations": annotations}
         try:
-            written = self._backend.write({**lease, "metadata": metadata, "spec": spec})
+            written = self.backend.write({**lease, "metadata": metadata, "spec": spec})
         except MeshlabError as error:
-            self._error = error
+            self.error = error
             return "unknown"
         return "ours" if written else "another's"
 

@@ -12,9 +12,11 @@ from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import suppress
+from dataclasses import KW_ONLY, dataclass
 
 from meshlab.live import permission
 from meshlab.model import MeshlabError, Topology
+from meshlab.provision.compare import is_wait_step
 from meshlab.provision.guard.data import DestroyGate
 from meshlab.provision.guard.gate import QuorumGate, StepRefused
 from meshlab.provision.guard.guard import Guard
@@ -28,8 +30,6 @@ from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.shared.sync import BucketOutage, BucketUnavailable
 from meshlab.provision.systems.chains.rollout import stops_serving_replica
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.interface import WaitOperation
-from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Result, StepFailed
 from meshlab.provision.systems.talos.cluster_operations import with_discovery_delay
 
@@ -45,6 +45,7 @@ def ignore_boundary(boundary: str, step: str) -> None:
     """Do nothing. This is the `BoundaryHook` outside crash tests."""
 
 
+@dataclass(eq=False, repr=False)
 class Executor:
     """Run a plan until it completes, can make no further progress, or pauses. Completed steps are skipped.
 
@@ -70,44 +71,30 @@ class Executor:
         Returns when the bucket is back, or raises. Called with no step in flight. Without it, an outage ends the run.
     """
 
-    def __init__(
-        self,
-        plan: Plan,
-        context: OperationContext,
-        journal: Journal,
-        *,
-        workers: int = 6,
-        topology: Topology | None = None,
-        guard: Guard | None = None,
-        boundary: BoundaryHook = ignore_boundary,
-        waits_on_hold: bool = False,
-        permit: Callable[[], None] = lambda: None,
-        stops: Callable[[], StopPoints] = StopPoints,
-        on_pause: Callable[[], None] = lambda: None,
-        application_gate: ApplicationGate | None = None,
-        on_paused: Callable[[], None] = lambda: None,
-        on_outage: Callable[[BucketOutage], None] | None = None,
-    ) -> None:
-        self._on_outage = on_outage
-        self._interruptions: Counter[str] = Counter()
-        self._application_gate = application_gate
-        self._plan = plan
-        self._context = with_discovery_delay(context, plan)
-        self._journal = journal
-        self._workers = workers
-        self._topology = topology
-        self._guard = guard
+    plan: Plan
+    context: OperationContext
+    journal: Journal
+    _: KW_ONLY
+    workers: int = 6
+    topology: Topology | None = None
+    guard: Guard | None = None
+    application_gate: ApplicationGate | None = None
+    boundary: BoundaryHook = ignore_boundary
+    waits_on_hold: bool = False
+    permit: Callable[[], None] = lambda: None
+    stops: Callable[[], StopPoints] = StopPoints
+    on_pause: Callable[[], None] = lambda: None
+    on_paused: Callable[[], None] = lambda: None
+    on_outage: Callable[[BucketOutage], None] | None = None
+
+    def __post_init__(self) -> None:
+        self.context = with_discovery_delay(self.context, self.plan)
         self._gate = self._new_gate()
-        self._destroy_gate = DestroyGate(plan, topology)
-        self._read_stop_points = stops
-        self._on_pause = on_pause
-        self._on_paused = on_paused
-        self._boundary = boundary
-        self._waits_on_hold = waits_on_hold
-        self._ensure_lease = permit
+        self._destroy_gate = DestroyGate(self.plan, self.topology)
+        self._interruptions: Counter[str] = Counter()
         self._results: dict[str, Result] = {}
         self._in_flight: dict[Future[Result | None], Step] = {}
-        self._strictly_ordered_steps = {step.id for step in plan if not _is_in_place(plan, step)}
+        self._strictly_ordered_steps = {step.id for step in self.plan if not _is_in_place(self.plan, step)}
         """The steps that cannot be adopted early, and so wait for all of their dependencies."""
         self._failed_steps: list[str] = []
         self._halted = False
@@ -123,26 +110,26 @@ class Executor:
         Fenced, JournalError
             This runner may no longer act.
         """
-        run = self._plan.run
-        with ThreadPoolExecutor(self._workers, thread_name_prefix="step") as pool:
+        run = self.plan.run
+        with ThreadPoolExecutor(self.workers, thread_name_prefix="step") as pool:
             try:
                 while outage := self._run_until_outage(pool):
                     self._wait_out(outage)
             except BaseException:
-                self._context.stop.set()
+                self.context.stop.set()
                 raise
-        if self._outcome is Outcome.DONE and self._plan.purpose == "destroy" and not self._plan.aws_only:
-            self._journal.end_generation()
+        if self._outcome is Outcome.DONE and self.plan.purpose == "destroy" and not self.plan.aws_only:
+            self.journal.end_generation()
         if len(self._failed_steps) > 1:
             self._outcome_message += f"; also failed: {', '.join(self._failed_steps[1:])}"
-        self._journal.set_outcome(run, self._outcome, self._outcome_message)
+        self.journal.set_outcome(run, self._outcome, self._outcome_message)
         return self._outcome
 
     def _run_until_outage(self, pool: ThreadPoolExecutor) -> BucketOutage | None:
         """Run the steps that the journal lacks. Return the outage that interrupted them, if any."""
-        run = self._plan.run
-        self._results = self._journal.read_results(run)
-        self._journal.set_outcome(run, Outcome.RUNNING)
+        run = self.plan.run
+        self._results = self.journal.read_results(run)
+        self.journal.set_outcome(run, Outcome.RUNNING)
         try:
             while self._submit_ready_steps(pool) or self._in_flight:
                 self._collect_finished_steps()
@@ -152,19 +139,19 @@ class Executor:
 
     def _wait_out(self, outage: BucketOutage) -> None:
         """Let the steps in flight end, and wait for the bucket."""
-        if self._on_outage is None:
+        if self.on_outage is None:
             raise outage
         while self._in_flight:
             with suppress(BucketOutage):
                 self._collect_finished_steps()
-        self._on_outage(outage)
-        self._destroy_gate = DestroyGate(self._plan, self._topology)
+        self.on_outage(outage)
+        self._destroy_gate = DestroyGate(self.plan, self.topology)
 
     def _submit_ready_steps(self, pool: ThreadPoolExecutor) -> bool:
         """Start as many steps as possible, and return whether any is in flight."""
-        while not self._halted and len(self._in_flight) < self._workers:
+        while not self._halted and len(self._in_flight) < self.workers:
             step = self._pick_next_step()
-            if step is not None and self._context.stop.is_set():
+            if step is not None and self.context.stop.is_set():
                 self._halt(Outcome.HELD, STOPPED_MESSAGE)
             elif step is not None:
                 self._in_flight[pool.submit(self._execute_step, step)] = step
@@ -176,56 +163,56 @@ class Executor:
 
     def _pause(self) -> None:
         """Wait, keeping the lease, until a step may start; halt if the runner is stopped first."""
-        if not self._waits_on_hold:
+        if not self.waits_on_hold:
             self._halt(Outcome.HELD, "held")
             return
-        on_hold = self._journal.held
+        on_hold = self.journal.held
         text = (
             "paused by the operator; no step is running"
             if on_hold
             else f"paused before {self._list_ready_steps()[0].id}"
         )
-        self._on_pause()
-        self._journal.set_outcome(self._plan.run, Outcome.HELD, text)
-        self._on_paused()
+        self.on_pause()
+        self.journal.set_outcome(self.plan.run, Outcome.HELD, text)
+        self.on_paused()
         while self._pick_next_step() is None:
-            self._ensure_lease()
-            if self._context.stop.wait(HOLD_POLL_S):
+            self.permit()
+            if self.context.stop.wait(HOLD_POLL_S):
                 self._halt(Outcome.HELD, text)
                 return
-        if self._plan.purpose != "bring-up":
+        if self.plan.purpose != "bring-up":
             # A voter lost during the pause must cause a refusal, not be awaited as if this run had restarted it.
             # A bring-up has no wait steps between its reboots and relies on the gate to wait.
             self._gate = self._new_gate()
-        self._destroy_gate = DestroyGate(self._plan, self._topology)
-        self._journal.set_outcome(self._plan.run, Outcome.RUNNING)
+        self._destroy_gate = DestroyGate(self.plan, self.topology)
+        self.journal.set_outcome(self.plan.run, Outcome.RUNNING)
 
     def _new_gate(self) -> QuorumGate | None:
-        if self._guard is None or self._topology is None:
+        if self.guard is None or self.topology is None:
             return None
         return QuorumGate(
-            self._plan,
-            self._topology,
-            self._guard,
+            self.plan,
+            self.topology,
+            self.guard,
             get_completed_steps=lambda: list(self._results),
-            is_overridden=lambda: self._journal.has_override(self._plan.hash, self._plan.run),
+            is_overridden=lambda: self.journal.has_override(self.plan.hash, self.plan.run),
         )
 
     def _pick_next_step(self) -> Step | None:
         # The flag is read first: `RunHandle` moves the stop point before it clears the flag.
-        on_hold = self._journal.held
-        allowed = self._read_stop_points().allowed_steps(self._plan, self._results, on_hold=on_hold)
+        on_hold = self.journal.held
+        allowed = self.stops().allowed_steps(self.plan, self._results, on_hold=on_hold)
         return next((step for step in self._list_ready_steps() if step.id in allowed), None)
 
     def _list_ready_steps(self) -> list[Step]:
         started = {*self._results, *self._failed_steps, *(step.id for step in self._in_flight.values())}
         ready = [
             step
-            for step in self._plan
+            for step in self.plan
             if step.id not in started and (self._are_dependencies_done(step) or self._can_adopt_early(step))
         ]
         # A step with advice on rolling back is a part of a chain rollout.
-        if any(self._plan[step_id].declaration.rollback for step_id in self._failed_steps):
+        if any(self.plan[step_id].declaration.rollback for step_id in self._failed_steps):
             return [step for step in ready if not stops_serving_replica(step)]
         return ready
 
@@ -242,31 +229,29 @@ class Executor:
 
         def report_progress(text: str) -> None:
             # Errors start with the step's title, which is already displayed before each message.
-            self._journal.add(
-                self._plan.run, step.id, RecordKind.PROGRESS, text.replace(f"{step.title}: ", "")
-            )
+            self.journal.add(self.plan.run, step.id, RecordKind.PROGRESS, text.replace(f"{step.title}: ", ""))
 
         results = dict(self._results)
-        context = self._context.with_changes(
-            results=results, report_progress=report_progress, journal=self._journal
+        context = self.context.with_changes(
+            results=results, report_progress=report_progress, journal=self.journal
         )
         attempt = StepAttempt(
-            self._plan.run,
+            self.plan.run,
             step,
             context,
-            self._journal,
-            self._boundary,
+            self.journal,
+            self.boundary,
             self._gate,
-            self._application_gate,
+            self.application_gate,
             self._destroy_gate,
-            was_unreachable=self._plan.actions.get(step.id) is Action.UNREACHABLE,
+            was_unreachable=self.plan.actions.get(step.id) is Action.UNREACHABLE,
         )
-        with permission.guard_requests(self._ensure_lease):
+        with permission.guard_requests(self.permit):
             try:
                 is_ready = all(need in results for need in step.needs)
                 return attempt.execute() if is_ready else attempt.try_adopt_early()
             except StepFailed:
-                self._ensure_lease()  # A step may have taken a blocked request for a failure of the cluster.
+                self.permit()  # A step may have taken a blocked request for a failure of the cluster.
                 raise
 
     def _collect_finished_steps(self) -> None:
@@ -287,7 +272,7 @@ class Executor:
                     raise BucketUnavailable(f"{step.title} was interrupted too often: {outage}") from None
                 raise
             except Fenced, JournalError:
-                self._context.stop.set()
+                self.context.stop.set()
                 raise
             except StepStopped:
                 self._halt(Outcome.HELD, STOPPED_MESSAGE)
@@ -306,7 +291,7 @@ class Executor:
         self._failed_steps.append(step.id)
         if self._outcome in (Outcome.DONE, Outcome.HELD):
             self._outcome, self._outcome_message = outcome, str(error)
-        if self._context.stop.is_set():
+        if self.context.stop.is_set():
             self._halted = True
 
     def _halt(self, outcome: Outcome, text: str) -> None:
@@ -320,4 +305,4 @@ class Executor:
 def _is_in_place(plan: Plan, step: Step) -> bool:
     """Return whether a step may be adopted early. A wait may not, since it confirms that earlier steps succeeded."""
     exists = plan.actions.get(step.id) in (Action.UNCHANGED, Action.ADOPT)
-    return exists and step.intent == "ensure" and not isinstance(create_operation(step), WaitOperation)
+    return exists and step.intent == "ensure" and not is_wait_step(step)

@@ -8,7 +8,7 @@ import secrets
 import time
 from collections.abc import Sequence
 
-from meshlab.provision.compare import is_wait_step, read_completed_steps
+from meshlab.provision.compare import is_read_only, read_completed_steps
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.distributed_lease import DistributedLease
@@ -72,7 +72,7 @@ def require_lease(
 def _needs_lease(plan: Plan, step: Step) -> bool:
     is_recovery = plan.purpose == "recovery" or step.runs(*_RECOVERY_OPERATIONS)
     is_local = step.system == "strongbox"
-    return not (is_recovery or is_local or step.intent == "check" or is_wait_step(step))
+    return not (is_recovery or is_local or is_read_only(step))
 
 
 def _has_kubernetes_api(plan: Plan, journal: Journal) -> bool:

@@ -8,17 +8,16 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 
+from meshlab.base.messages.sanitize import format_count
+from meshlab.provision.compare import is_read_only
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import format_estimate
 from meshlab.provision.plan.step import Step
 from meshlab.provision.plan.traits import Trait
-from meshlab.provision.run.attach import ProgressEvent
 from meshlab.provision.run.status import COMPLETED_STATES
 from meshlab.provision.run.timelines import estimate_remaining_s
-from meshlab.provision.state.records import RecordKind
-from meshlab.provision.systems.interface import WaitOperation
+from meshlab.provision.state.records import COMPLETION_KINDS, Record, RecordKind
 from meshlab.provision.systems.kubernetes.waits import PodNetworkReady
-from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.verify import PASSED_PREFIX
 
 SLOW_THRESHOLD_RANGE_S = (60.0, 300.0)
@@ -30,7 +29,7 @@ _PROBLEM_LABELS = {
 }
 
 
-def _omit_rollback(plan: Plan, event: ProgressEvent) -> str:
+def _omit_rollback(plan: Plan, event: Record) -> str:
     """Return a failure's text without the advice on rolling back. The error that ends the run gives that advice."""
     advice = next((step.declaration.rollback for step in plan if step.id == event.step), "")
     return event.text.removesuffix(advice).rstrip()
@@ -58,12 +57,12 @@ class ProgressReporter:
         self._last_estimate = ""
         self._reported_waits: set[tuple[str, str]] = set()
 
-    def handle_event(self, event: ProgressEvent) -> None:
+    def handle_event(self, event: Record) -> None:
         titles = {step.id: step.title for step in self._plan}
         title = titles.get(event.step, event.step)
         if event.kind is RecordKind.RESULT:
             self.flush()
-        if event.kind in (RecordKind.RESULT, RecordKind.ADOPTED) and event.step in titles:
+        if event.kind in COMPLETION_KINDS and event.step in titles:
             self._completed.add(event.step)
         if event.kind is RecordKind.ADOPTED and event.step in titles:
             self._unreported_adoptions.append(self._plan[event.step])
@@ -84,7 +83,7 @@ class ProgressReporter:
             self.flush()
             self._report(f"{' ' * len(self.progress_label)}  {prefix_title(title, event.text)}")
 
-    def _is_new_wait(self, event: ProgressEvent) -> bool:
+    def _is_new_wait(self, event: Record) -> bool:
         if event.kind is not RecordKind.PROGRESS or event.text.startswith(PASSED_PREFIX):
             return False
         is_new = (event.step, event.text) not in self._reported_waits
@@ -105,9 +104,9 @@ class ProgressReporter:
             clauses.append(f"{adopted_steps[0].title}: {status}")
         else:
             if other_count:
-                clauses.append(f"{other_count} step{'' if other_count == 1 else 's'} already {state}")
+                clauses.append(f"{format_count(other_count, 'step')} already {state}")
             if check_count:
-                clauses.append(f"{check_count} check{'' if check_count == 1 else 's'} passed")
+                clauses.append(f"{format_count(check_count, 'check')} passed")
         self._report(f"{self.progress_label}  {', '.join(clauses)}")
 
     @property
@@ -147,7 +146,7 @@ class PhaseReporter(ProgressReporter):
         self._failed_steps: set[str] = set()
         self._lock = threading.Lock()
 
-    def handle_event(self, event: ProgressEvent) -> None:
+    def handle_event(self, event: Record) -> None:
         with self._lock:
             if event.kind is RecordKind.FAILED and event.step in self._phases:
                 # Report retries once; the caller raises the error that ends the run.
@@ -160,7 +159,7 @@ class PhaseReporter(ProgressReporter):
                 super().handle_event(event)
             if event.step not in self._phases or event.step in self._completed:
                 return
-            if event.kind in (RecordKind.RESULT, RecordKind.ADOPTED):
+            if event.kind in COMPLETION_KINDS:
                 self._completed.add(event.step)
                 self._slow_deadlines.pop(event.step, None)
                 # A result's text names a snapshot, a pending reboot or a resource left behind.
@@ -178,7 +177,7 @@ class PhaseReporter(ProgressReporter):
                 self._slow_deadlines.setdefault(event.step, time.monotonic() + threshold_s)
                 self._reasons[event.step] = event.text if event.kind is RecordKind.PROGRESS else ""
 
-    def _needs_attention(self, event: ProgressEvent) -> bool:
+    def _needs_attention(self, event: Record) -> bool:
         """Return whether a progress message is a warning, or is about a wait that may need the user to act."""
         if event.kind is not RecordKind.PROGRESS or event.step not in self._phases:
             return False
@@ -242,6 +241,4 @@ def format_step_status(step: Step, status: str) -> str:
 
 def is_check(step: Step) -> bool:
     """Return whether a step only verifies or waits, and changes nothing."""
-    return step.intent == "check" or (
-        step.intent == "ensure" and isinstance(create_operation(step), WaitOperation)
-    )
+    return step.intent != "remove" and is_read_only(step)

@@ -80,7 +80,7 @@ def resolve(
         )
     return Resolution(
         "needs-you",
-        f"{operation.step.title} started at {_format_timestamp(intended_at)}, but its outcome is unknown"
+        f"{operation.step.title} started at {format_timestamp(intended_at)}, but its outcome is unknown"
         + (f" ({probe.reason})" if probe.reason else "")
         + "; the step is irreversible, so it is not retried automatically",
     )
@@ -91,5 +91,5 @@ def _pause(context: OperationContext) -> None:
         raise StepFailed("the run was stopped while checking an interrupted step", "stop")
 
 
-def _format_timestamp(unix_time: float) -> str:
+def format_timestamp(unix_time: float) -> str:
     return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(unix_time))

@@ -10,11 +10,11 @@ import threading
 from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
-from types import FrameType
 
 from meshlab.base.gc_tuning import reduce_gc_frequency
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, InputError, MeshlabError, Topology
+from meshlab.model.spec import load_stored
 from meshlab.provision.compare import has_only_checks
 from meshlab.provision.guard.live_membership import create_guard
 from meshlab.provision.ownership import check_plan
@@ -70,11 +70,7 @@ def main(arguments: list[str], boundary: BoundaryHook = ignore_boundary) -> int:
         return InputError.exit_code
     directory = RunDirectory(Path(arguments[0]))
     stop = threading.Event()
-
-    def request_stop(number: int, frame: FrameType | None) -> None:
-        stop.set()
-
-    signal.signal(signal.SIGTERM, request_stop)
+    signal.signal(signal.SIGTERM, lambda *_: stop.set())
     try:
         return EXIT_CODES.get(execute_run(directory, stop, boundary), 3)
     except MeshlabError as error:
@@ -113,12 +109,12 @@ def execute_run(
         target = Target.load(directory.target)
     # If the stop file exists now, its later disappearance must not read as "no stop points".
     has_stops = directory.stops.exists()
-    topology = _load_topology(directory)
+    topology = load_stored(directory.topology)
     workspace = directory.workspace
     lease = Lease(workspace)
     with lease as journal:
         existing = journal.run(plan.run)
-        if existing is not None and existing.outcome in (Outcome.SUPERSEDED, Outcome.DONE):
+        if existing is not None and existing.outcome.closed:
             # While this process started, another plan was approved or another runner finished.
             return existing.outcome
         if target.clients is None:
@@ -198,9 +194,10 @@ def execute_run(
                 on_outage=wait_out,
             )
             try:
-                if problem := _find_account_problem(plan, context, journal) or _find_destroy_problem(
+                problem = _find_account_problem(plan, context, journal) or _find_destroy_problem(
                     plan, context
-                ):
+                )
+                if problem:
                     journal.set_outcome(plan.run, Outcome.FAILED, problem)
                     seal_journal()
                     return Outcome.FAILED
@@ -223,13 +220,10 @@ def execute_run(
                     except BucketOutage as outage:
                         wait_out(outage)
                 return outcome
-            except MeshlabError as error:
+            except BaseException as error:
+                text = str(error) if isinstance(error, MeshlabError) else "the runner stopped; resume the run"
                 if not lease.lost.is_set():  # Otherwise another local runner has the journal.
-                    journal.set_outcome(plan.run, Outcome.FAILED, str(error))
-                raise
-            except BaseException:
-                if not lease.lost.is_set():
-                    journal.set_outcome(plan.run, Outcome.FAILED, "the runner stopped; resume the run")
+                    journal.set_outcome(plan.run, Outcome.FAILED, text)
                 raise
 
 
@@ -293,12 +287,6 @@ def _select_lease_backends(plan: Plan, topology: Topology, connections: Connecti
             0, AwsLeaseBackend(lambda: connections.aws, plan.cluster, required, delete_on_release)
         )
     return backends
-
-
-def _load_topology(directory: RunDirectory) -> Topology:
-    from meshlab.model.spec import load_stored
-
-    return load_stored(directory.topology)
 
 
 if __name__ == "__main__":

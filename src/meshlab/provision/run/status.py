@@ -24,7 +24,6 @@ from meshlab.provision.state.records import Outcome, Record, RecordKind
 from meshlab.provision.state.revision import ForeignState
 from meshlab.provision.state.workspace import Workspace
 
-CLOSED_OUTCOMES = (Outcome.DONE, Outcome.SUPERSEDED)
 COMPLETED_STATES = ("done", "adopted")
 MAX_LEASE_TITLES = 3
 """The number of step titles in the lease, whose AWS parameter is limited to 4 KB."""
@@ -224,7 +223,7 @@ class RunStatus:
     @property
     def open(self) -> bool:
         """Whether the run is neither done nor superseded."""
-        return self.outcome not in CLOSED_OUTCOMES
+        return not self.outcome.closed
 
     @property
     def completed_steps(self) -> frozenset[str]:
@@ -341,7 +340,7 @@ def read_run_status(target: Target, cluster: str) -> RunStatus | None:
         runs = journal.runs()
         if not runs:
             return None
-        run = next((entry for entry in reversed(runs) if entry.outcome not in CLOSED_OUTCOMES), runs[-1])
+        run = next((entry for entry in reversed(runs) if not entry.outcome.closed), runs[-1])
     status = RunStatus.read(workspace, Plan.load(workspace.run(run.run).plan))
     return replace(status, remote_runner=remote_runner)
 

@@ -1,7 +1,4 @@
-"""Build timelines that show each component's state during a run.
-
-A planned timeline is estimated from the steps' durations. An executed timeline is read from the run's journal.
-"""
+"""The schedule of a plan, estimated from its steps' durations, and the timeline of a run, read from its journal."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
@@ -32,40 +29,21 @@ class _Transition(NamedTuple):
     cause: str
 
 
-def schedule(
-    plan: Plan, quantile: float = 0.5, completed_steps: Collection[str] = ()
-) -> dict[str, tuple[float, float]]:
-    """Return each step's earliest start and end time, in seconds.
-
-    Parameters
-    ----------
-    quantile
-        The quantile of each step's duration to use. The planned timeline uses 0.5.
-    completed_steps
-        Completed steps, which take no time.
-    """
+def schedule(plan: Plan, completed_steps: Collection[str] = ()) -> dict[str, tuple[float, float]]:
+    """Return each step's earliest start and end, in seconds, from the median durations of the unfinished steps."""
     changes = {step.id for step in plan.changes}
     times: dict[str, tuple[float, float]] = {}
     for step in plan:
         prerequisites = (times[need] for need in step.needs)
         start = max((end for _, end in prerequisites), default=0.0)
         idle = step.id in completed_steps or (step.id not in changes and step.intent != "check")
-        times[step.id] = (start, start + (0.0 if idle else step.duration.quantile(quantile)))
+        times[step.id] = (start, start + (0.0 if idle else step.duration.quantile(0.5)))
     return times
 
 
 def estimate_remaining_s(plan: Plan, completed: Collection[str]) -> float:
     """Estimate a run's remaining time from the median durations on its critical path."""
     return max((end for _, end in schedule(plan, completed_steps=completed).values()), default=0.0)
-
-
-def build_planned_timeline(plan: Plan, topology: Topology) -> Timeline:
-    """Return the expected timeline of every component that a plan affects."""
-    times = schedule(plan)
-    horizon = max((end for _, end in times.values()), default=0.0)
-    spans = list(_split_rolling_spans([Span(step, *times[step.id]) for step in plan]))
-    events = tuple(Event(start, step.id, step.title, "step") for step, start, _ in spans)
-    return Timeline("planned", horizon, tuple(_build_state_intervals(plan, topology, spans, horizon)), events)
 
 
 def build_executed_timeline(plan: Plan, topology: Topology, records: Iterable[Record]) -> Timeline:
@@ -94,44 +72,28 @@ def build_executed_timeline(plan: Plan, topology: Topology, records: Iterable[Re
         events.append(
             Event(time, row.step, row.text or str(row.kind), str(row.kind), (f"journal:{row.seq}",))
         )
-    intervals = tuple(
-        _build_state_intervals(plan, topology, list(_split_rolling_spans(spans, downtime)), horizon)
-    )
+    intervals = tuple(build_state_intervals(plan, topology, _split_rolling_spans(spans, downtime), horizon))
     return Timeline("executed", horizon, intervals, tuple(events), epoch=epoch)
 
 
 def _split_rolling_spans(
-    spans: Iterable[Span], downtime: Mapping[str, tuple[float, float]] | None = None
+    spans: Iterable[Span], downtime: Mapping[str, tuple[float, float]]
 ) -> Iterator[Span]:
-    """Split each rolling step into one span per component.
+    """Split each rolling step into one span for each component that has an observed `downtime`.
 
     A rolling step starts a rollout that takes its components in turn. `step.until` names the step that awaits the end.
-
-    Parameters
-    ----------
-    downtime
-        Each component's observed downtime; components without one are omitted. With None, the step's time is
-        divided equally.
     """
-    span_list = list(spans)
-    ends = {step.id: end for step, _, end in span_list}
-    for step, start, end in span_list:
-        if not step.until:
-            yield Span(step, start, end)
+    for span in spans:
+        if not span.step.until:
+            yield span
             continue
-        substep_duration_s = (ends.get(step.until, end) - start) / len(step.substeps)
-        for number, substep in enumerate(step.substeps):
-            name = substep.effects[0].component
-            if downtime is None:
-                yield Span(
-                    substep, start + number * substep_duration_s, start + (number + 1) * substep_duration_s
-                )
-            elif name in downtime:
-                yield Span(substep, *downtime[name])
+        for substep in span.step.substeps:
+            if observed := downtime.get(substep.effects[0].component):
+                yield Span(substep, *observed)
 
 
-def _build_state_intervals(
-    plan: Plan, topology: Topology, spans: list[Span], horizon: float
+def build_state_intervals(
+    plan: Plan, topology: Topology, spans: Iterable[Span], horizon: float
 ) -> list[Interval]:
     initial = State.DOWN if plan.purpose == "bring-up" else State.UP
     cause = NOT_CREATED_YET if plan.purpose == "bring-up" else ""

@@ -10,7 +10,6 @@ from meshlab.base.messages.sanitize import join_truncated
 from meshlab.live.secret import Secret
 from meshlab.model import InputError
 from meshlab.provision.state.lease import exclude_runners
-from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.revision import Revision, fingerprint_entries, get_owner
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
@@ -74,7 +73,7 @@ def restore_over(workspace: Workspace, backup: SecretStore, recorded: Sequence[R
         old_store = keep_old_store(workspace)
         with workspace.open_journal() as journal:
             for run in journal.runs():
-                if run.outcome not in (Outcome.DONE, Outcome.SUPERSEDED):
+                if not run.outcome.closed:
                     journal.supersede(run.run, "a newer backup was restored")
         backup.copy_to(store)
     return old_store

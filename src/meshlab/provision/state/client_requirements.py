@@ -5,18 +5,13 @@ A system (AWS, Omni, Talos, Kubernetes or Vault) is "bound" if the user has pass
 
 from collections.abc import Collection
 
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.live.clients import describe_unbound
 from meshlab.live.target import Target
 from meshlab.model import LiveError
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import Connections
-
-
-def get_required_systems(step: Step) -> tuple[str, ...]:
-    """Return the systems that a step calls."""
-    return step.declaration.systems
 
 
 def find_missing_clients(
@@ -40,7 +35,7 @@ def find_missing_clients(
     missing: dict[str, list[str]] = {}
     for step in plan:
         if steps is None or step.id in steps:
-            needed = get_required_systems(step)
+            needed = step.declaration.systems
             if proxied and "talos" in needed:
                 needed = (*needed, "omni")
             for system in needed:
@@ -58,24 +53,22 @@ def require_clients(plan: Plan, target: Target, steps: Collection[str] | None = 
         A system is not bound, the Omni role is too weak, or a machine to drain has no Node.
     """
     if missing := find_missing_clients(plan, target, steps):
-        raise CannotPlan("; ".join(_describe_missing(system, ids) for system, ids in missing.items()))
+        problems = (
+            f"{describe_unbound(system)} (needed by {join_truncated(ids, 1)})"
+            for system, ids in missing.items()
+        )
+        raise CannotPlan("; ".join(problems))
     if target.clients is not None and target.clients.kubernetes is not None:
         _require_node_names(plan, target, steps)
     if plan.mode == "omni" and plan.purpose != "bring-up":  # a bring-up checks the role in its first step
         _require_omni_role(plan, target)
 
 
-def _describe_missing(system: str, step_ids: list[str]) -> str:
-    first, *others = step_ids
-    more = f" and {len(others)} more" if others else ""
-    return f"{describe_unbound(system)} (needed by {first}{more})"
-
-
 def _require_omni_role(plan: Plan, target: Target) -> None:
     """Refuse a read-only account before a node is drained or a workload deleted, instead of halfway through."""
     from meshlab.live.omni.roles import check_role
 
-    if not any({"omni", "talos"} & set(get_required_systems(step)) for step in plan.changes):
+    if not any({"omni", "talos"} & set(step.declaration.systems) for step in plan.changes):
         return
     try:
         with Connections.read_only(target, plan.cluster) as connections, connections.omni() as omni:

@@ -8,17 +8,20 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
-from types import TracebackType
 from typing import TYPE_CHECKING, NamedTuple
 
-from meshlab.base.errors import LiveError
+from meshlab.base.errors import InputError, LiveError
+from meshlab.base.parsing import read_bytes
 from meshlab.base.single_flight import SingleFlightCache
 from meshlab.live.access.router import AccessRouter
 from meshlab.live.circuit_breaker import CircuitBreaker, get_shared_breaker
 from meshlab.live.clients import BOUND_VAULT_TOKEN, SYSTEMS, Clients, describe_unbound
 from meshlab.live.errors import NoRouteError
+from meshlab.live.secret import Secret
 from meshlab.live.target import Target
+from meshlab.model import Topology
 from meshlab.provision.state.secret_store import SecretStore, SecretStoreError
 from meshlab.provision.state.workspace import Workspace
 
@@ -28,12 +31,10 @@ if TYPE_CHECKING:
     from meshlab.live.aws.session import AwsCallRecord, AwsSession
     from meshlab.live.kubernetes import KubernetesApi, Timeouts
     from meshlab.live.omni.client import OmniClient
-    from meshlab.live.secret import Secret
     from meshlab.live.talos.client import TalosClient
     from meshlab.live.talos.secrets_bundle import SecretsBundle
     from meshlab.live.talos.talosconfig import Talosconfig
     from meshlab.live.vault import VaultClient
-    from meshlab.model import Topology
 
 TALOS_SECRETS = "talos secrets"
 TALOSCONFIG = "talosconfig"
@@ -58,10 +59,7 @@ class _Parsed[T](NamedTuple):
 
 
 def _read_kubeconfig_file(kubeconfig: str) -> Secret[bytes]:
-    from meshlab.base.errors import InputError
-    from meshlab.base.parsing import read_bytes
     from meshlab.live.kubernetes import KubernetesError
-    from meshlab.live.secret import Secret
 
     hint = "check `kubeconfig` in the target file; `meshlab plan --policy` lists the required permissions"
     try:
@@ -132,9 +130,7 @@ class Connections:
     def __enter__(self) -> Connections:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
     def close(self) -> None:
@@ -242,7 +238,6 @@ class Connections:
     @property
     def talosconfig(self) -> Talosconfig | None:
         """The stored Talos credentials, else the user's, else None."""
-        from meshlab.live.secret import Secret
         from meshlab.live.talos.talosconfig import Talosconfig
 
         stored = self.secret_store.get(TALOSCONFIG)
@@ -258,7 +253,6 @@ class Connections:
     @property
     def talos_secrets(self) -> SecretsBundle:
         """The cluster's Talos secrets. They are cached because parsing validates every key."""
-        from meshlab.live.secret import Secret
         from meshlab.live.talos.secrets_bundle import SecretsBundle
 
         if self.is_foreign_cluster:
@@ -508,8 +502,6 @@ class Connections:
 
         Where meshlab deployed only Vault and has no Talos credentials, return those without a Ready Node.
         """
-        from concurrent.futures import ThreadPoolExecutor
-
         from meshlab.live.talos.errors import TalosError
 
         if self.talosconfig is None and VAULT_AUTHORITY in self.secret_store and self.is_foreign_cluster:

@@ -13,7 +13,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -46,7 +46,7 @@ CREATE TABLE IF NOT EXISTS state (name TEXT PRIMARY KEY, value TEXT NOT NULL);
 COLUMNS = (
     "seq, run, step, kind, attempt, life, token, natural_key, request_id, time, fence, text, data, digest"
 )
-"""The columns of the records table, in the order that `read_record` expects."""
+"""The columns of the records table, in the order of the fields of `Record`, and then their checksum."""
 
 
 _SERIAL_PATTERN = re.compile(r"-(\d+)-[0-9a-f]{12}$")
@@ -217,7 +217,7 @@ class Journal:
         with self._transaction() as db:
             self._check_fence(db)
             seq = _insert(db, record)
-        return Record(**{**record.__dict__, "seq": seq})
+        return replace(record, seq=seq)
 
     def import_records(self, records: Iterable[Record], generation: int) -> None:
         """Fill a new journal with the records salvaged from a damaged one."""
@@ -237,6 +237,11 @@ class Journal:
         where, values = ("seq > ?", (after,)) if run is None else ("seq > ? AND run = ?", (after, run))
         rows = self._query(f"SELECT {COLUMNS} FROM records WHERE {where} ORDER BY seq", values)
         return [read_record(row) for row in rows]
+
+    def read_current_records(self) -> list[Record]:
+        """Return the records since the cluster was last destroyed."""
+        generation = self.read_generation()
+        return [record for record in self.records() if record.life == generation]
 
     def read_step_records(self, step: str) -> list[Record]:
         """Return a step's records from all runs and generations."""
@@ -274,21 +279,20 @@ class Journal:
     def set_outcome(self, run: str, outcome: Outcome, text: str = "") -> None:
         with self._transaction() as db:
             self._check_fence(db)
-            db.execute(
-                "UPDATE runs SET outcome = ?, text = ?, finished = ? WHERE run = ?",
-                (str(outcome), text, self._clock() if outcome.final else None, run),
-            )
-            hash_chain.append_link(db, "runs", run)
+            self._write_outcome(db, run, outcome, text)
 
     def supersede(self, run: str, text: str) -> None:
         """Close an unfinished run permanently at the operator's request, and fence off its runner."""
         with self._transaction() as db:
             self._write_state(db, "fence", str(self._read_counter("fence") + 1))
-            db.execute(
-                "UPDATE runs SET outcome = ?, text = ?, finished = ? WHERE run = ?",
-                (str(Outcome.SUPERSEDED), text, self._clock(), run),
-            )
-            hash_chain.append_link(db, "runs", run)
+            self._write_outcome(db, run, Outcome.SUPERSEDED, text)
+
+    def _write_outcome(self, db: sqlite3.Connection, run: str, outcome: Outcome, text: str) -> None:
+        db.execute(
+            "UPDATE runs SET outcome = ?, text = ?, finished = ? WHERE run = ?",
+            (str(outcome), text, self._clock() if outcome.final else None, run),
+        )
+        hash_chain.append_link(db, "runs", run)
 
     def runs(self) -> list[JournalRun]:
         """Return all runs, oldest first."""
@@ -421,19 +425,13 @@ class Journal:
         with suppress(Fenced):
             self.renew_lease(0.0)
 
-    def head(self) -> str:
-        """Return the head of the hash chain."""
-        with self._lock:
-            self._open_deferred()
-            return hash_chain.read_head(self._db)
-
     def check(self, sealed_head: str = "") -> str:
         """Verify SQLite's integrity, every checksum and the hash chain. Return the head that was verified.
 
         Parameters
         ----------
         sealed_head
-            An earlier `head`, which the chain must contain.
+            The result of an earlier check, which the chain must contain.
 
         Raises
         ------
@@ -540,10 +538,10 @@ def _insert(db: sqlite3.Connection, record: Record) -> int:
         record.fence,
         record.text,
         dumps(record.data),
-        record.digest(),
     )
+    row = (*values, checksum(*values))
     columns = COLUMNS.removeprefix("seq, ")
-    cursor = db.execute(f"INSERT INTO records ({columns}) VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?)", values)
+    cursor = db.execute(f"INSERT INTO records ({columns}) VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?)", row)
     seq = cursor.lastrowid or 0
     hash_chain.append_link(db, "records", seq)
     return seq
@@ -551,27 +549,12 @@ def _insert(db: sqlite3.Connection, record: Record) -> int:
 
 def read_record(row: tuple[Any, ...]) -> Record:
     """Parse a row of `COLUMNS`. Raises `JournalDamaged` if it is invalid or fails its checksum."""
-    seq, run, step, kind, attempt, life, token, natural_key, request_id, at, fence, text, data, digest = row
-    # These are the fields of `Record.digest`.
-    fields = (run, step, kind, attempt, life, token, natural_key, request_id, repr(at), fence, text, data)
-    if checksum(*fields) != digest:
+    seq, *values, digest = row
+    if checksum(*values) != digest:
         raise JournalDamaged(f"row {seq} of the journal does not match its checksum")
+    run, step, kind, *details, data = values
     try:
-        return Record(
-            seq=seq,
-            run=run,
-            step=step,
-            kind=RecordKind(kind),
-            attempt=attempt,
-            life=life,
-            token=token,
-            natural_key=natural_key,
-            request_id=request_id,
-            time=at,
-            fence=fence,
-            text=text,
-            data=json.loads(data),
-        )
+        return Record(seq, run, step, RecordKind(kind), *details, data=json.loads(data))
     except (ValueError, TypeError, RecursionError) as error:
         raise JournalDamaged(f"row {seq} of the journal is invalid: {error}") from None
 

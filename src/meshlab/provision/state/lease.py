@@ -9,8 +9,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from types import TracebackType
+from contextlib import contextmanager, suppress
 
 from meshlab.base.units import humanize_duration
 from meshlab.model import LiveError
@@ -87,9 +86,7 @@ class Lease:
         self._expires_at = self._clock() + self._lease_s
         return self._expires_at
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self._stop_event.set()
         if self._heartbeat_thread:
             self._heartbeat_thread.join()
@@ -124,10 +121,8 @@ class Lease:
 
     def _run_heartbeat(self) -> None:
         while not self._stop_event.wait(self._lease_s / 4) and not self.lost.is_set():
-            try:
+            with suppress(JournalError):
                 self._renew()
-            except JournalError:
-                continue
 
     def _close(self) -> None:
         self.journal.close()

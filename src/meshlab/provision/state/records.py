@@ -45,6 +45,11 @@ class Outcome(StrEnum):
         """Whether the run has stopped and will not continue unless it is restarted."""
         return self not in (Outcome.PENDING, Outcome.RUNNING, Outcome.HELD)
 
+    @property
+    def closed(self) -> bool:
+        """Whether the run is done or superseded, and so cannot be resumed."""
+        return self in (Outcome.DONE, Outcome.SUPERSEDED)
+
 
 COMPLETION_KINDS = frozenset({RecordKind.RESULT, RecordKind.ADOPTED})
 """The record kinds that complete a step."""
@@ -63,32 +68,15 @@ class Record:
     run: str
     step: str
     kind: RecordKind
-    attempt: int
-    life: int
-    token: str
-    natural_key: str
-    request_id: str
-    time: float
-    fence: int
-    text: str
+    attempt: int = 0
+    life: int = 0
+    token: str = ""
+    natural_key: str = ""
+    request_id: str = ""
+    time: float = 0.0
+    fence: int = 0
+    text: str = ""
     data: Mapping[str, Any] = field(default_factory=dict)
-
-    def digest(self) -> str:
-        """Return the checksum of all fields except `seq`."""
-        return checksum(
-            self.run,
-            self.step,
-            str(self.kind),
-            self.attempt,
-            self.life,
-            self.token,
-            self.natural_key,
-            self.request_id,
-            repr(self.time),
-            self.fence,
-            self.text,
-            dumps(self.data),
-        )
 
 
 def find_open_intent(history: list[Record]) -> Record | None:
@@ -100,17 +88,14 @@ def find_open_intent(history: list[Record]) -> Record | None:
     for record in history:
         if record.kind is RecordKind.INTENT:
             intent = record
-        elif (
-            record.kind in COMPLETION_KINDS
-            or record.kind is RecordKind.NEVER_HAPPENED
-            or _had_no_effect(record)
-        ):
+        elif record.kind in COMPLETION_KINDS or _had_no_effect(record):
             intent = None
     return intent
 
 
 def _had_no_effect(record: Record) -> bool:
-    return record.kind is RecordKind.FAILED and record.data.get("reaction") == "retry"
+    is_retryable = record.kind is RecordKind.FAILED and record.data.get("reaction") == "retry"
+    return is_retryable or record.kind is RecordKind.NEVER_HAPPENED
 
 
 def dumps(data: Mapping[str, Any]) -> str:

@@ -88,15 +88,9 @@ class SecretStore:
         """
         if not workspace.secret_store.exists() and workspace.journal.exists():
             with Journal(workspace.journal) as journal:
-                generation = journal.read_generation()
-                # A result has the key `kept` if its step stored a secret.
-                secret_records = [
-                    record
-                    for record in journal.records()
-                    if record.life == generation
-                    and record.data.get("kept")
-                    and record.kind in COMPLETION_KINDS
-                ]
+                completions = [row for row in journal.read_current_records() if row.kind in COMPLETION_KINDS]
+            # A result has the key `kept` if its step stored a secret.
+            secret_records = [record for record in completions if record.data.get("kept")]
             if secret_records:
                 raise SecretStoreError(
                     f"the secret store {workspace.secret_store} is missing, but its cluster was created (run"

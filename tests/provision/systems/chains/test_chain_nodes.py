@@ -18,7 +18,6 @@ from meshlab.model import State, Topology, Workload
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.manifests.chains import CHAINS
 from meshlab.provision.plan.builder import CannotPlan
-from meshlab.provision.run.timelines import build_planned_timeline
 from meshlab.provision.systems.chains.sync_status import (
     SAMPLE_INTERVAL_S,
     ChainSyncStatus,
@@ -32,6 +31,7 @@ from meshlab.provision.systems.outcome import Absent, Found
 from support.clock import ManualClock
 from support.message_values import extract_absent_values, extract_values
 from support.provision.operation_context import make_context
+from support.provision.planned_timeline import build_planned_timeline
 
 DAY = 86400.0
 
