@@ -4,13 +4,13 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.maintenance.reboot import add_reboot_step
 from meshlab.provision.maintenance.rejoin_waits import (
+    CALL_DURATION,
     add_drain_step,
     add_recovery_waits,
     add_workload_baseline,
     drains_nodes,
     explain_skipped_drain,
 )
-from meshlab.provision.maintenance.retire import CALL_DURATION
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan

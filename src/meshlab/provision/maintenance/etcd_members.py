@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
 from meshlab.provision.maintenance.rejoin_waits import (
+    CALL_DURATION,
     add_control_plane_waits,
     add_drain_step,
     add_machine_wait,
@@ -19,7 +20,6 @@ from meshlab.provision.maintenance.rejoin_waits import (
     drains_nodes,
     explain_skipped_drain,
 )
-from meshlab.provision.maintenance.retire import CALL_DURATION
 from meshlab.provision.maintenance.snapshots import add_etcd_snapshot
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
