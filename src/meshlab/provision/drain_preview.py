@@ -154,9 +154,7 @@ def _warn_missing_waits(plan: Plan) -> list[str]:
 
 def iter_batches(plan: Plan, topology: Topology) -> Iterator[Batch]:
     """Yield each group of machines that go down together. A drain that no uncordon follows is a removal."""
-    uncordoned_nodes = {
-        step.declaration.machine for step in plan if step.declaration.disruption.node_action == "uncordon"
-    }
+    uncordoned_nodes = plan.list_nodes("uncordon")
     machine_names = {machine.name for machine in topology.machines}
     reboots: dict[tuple[str, ...], dict[str, str]] = {}
     for step in map(plan.resolve_effects, plan.changes):

@@ -263,12 +263,11 @@ class _Comparison:
             edits += [edit for edit in others if edit.path not in reported]
             text = "; ".join(map(str, edits)) or outdated_pods
         except (KubernetesError, StepFailed) as error:
-            if not (isinstance(error, StepFailed) and error.reaction == "needs-you"):
-                self._add_unread(step.id, name, str(error).removeprefix(f"{step.title}: "))
+            text = str(error).removeprefix(f"{step.title}: ")
+            differs_immutably = isinstance(error, StepFailed) and error.reaction == "needs-you"
+            if not differs_immutably:
+                self._add_unread(step.id, name, text)
                 return
-            text = str(error).removeprefix(
-                f"{step.title}: "
-            )  # The object differs in a field that cannot change.
         if text:
             self.differences.append(DriftEntry(step.id, name, "change", text))
 

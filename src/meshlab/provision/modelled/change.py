@@ -244,9 +244,8 @@ class _Prediction:
             replicas += planned
             try:
                 require_usable_data(builder, planned)
-            except (
-                CannotPlan
-            ) as error:  # The edit may be a mistake, so it stays refused although a resync applies it.
+            except CannotPlan as error:
+                # The edit may be a mistake, so it stays refused although a resync applies it.
                 self._data_refusals.append(str(error))
         for replica in replicas:
             deployed = get_deployed(builder).get(replica.name)

@@ -17,6 +17,7 @@ from meshlab.base.parsing import read_json
 from meshlab.base.version import __version__
 from meshlab.model import InputError, MeshlabError, State, Topology
 from meshlab.provision.plan.data_loss import DataLoss, list_last_copies
+from meshlab.provision.plan.declaration import NodeAction
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.key_recipient import KeyRecipient
 from meshlab.provision.plan.step import Cost, Effect, Step
@@ -279,6 +280,12 @@ class Plan:
             dependents = (other.id for other in self if step.id in other.needs)
             until = next(dependents, step.id)
         return replace(step, effects=tuple(Effect(name, during=State.BOOTING) for name in names), until=until)
+
+    def list_nodes(self, action: NodeAction) -> list[str]:
+        """Return the machines whose Node the plan drains, uncordons or deletes."""
+        return [
+            step.declaration.machine for step in self if step.declaration.disruption.node_action == action
+        ]
 
     def descendants(self, step: str) -> frozenset[str]:
         """Return the steps that depend on this one, directly or transitively."""

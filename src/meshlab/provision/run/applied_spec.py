@@ -77,7 +77,8 @@ def find_spec_edits(plan: Plan, topology: Topology, target: Target | None) -> Sp
     if target is None or plan.purpose not in ("bring-up", "maintenance") or not plan.actions:
         return SpecEdits()
     workspace = Workspace.locate(target, plan.cluster)
-    runs = _list_earlier_runs(workspace, plan)
+    with workspace.open_journal() as journal:
+        runs = [run for run in _list_runs(journal, plan.life) if run.serial < plan.serial]
     try:
         stored_runs = list(_iter_since_full_run(workspace, runs))[::-1]
     except MeshlabError:
@@ -143,11 +144,6 @@ def read_applied_versions(workspace: Workspace) -> Versions | None:
     return applied.state(**upgrades) if applied else None
 
 
-def _list_earlier_runs(workspace: Workspace, plan: Plan) -> list[JournalRun]:
-    with workspace.open_journal() as journal:
-        return [run for run in _list_runs(journal, plan.life) if run.serial < plan.serial]
-
-
 def _list_runs(journal: Journal, life: int) -> list[JournalRun]:
     """Return the applies and operations, without those of a destroyed cluster of the same name."""
     # A run's id is PURPOSE-LIFE-SERIAL-HASH. `life` counts the destroys, and `serial` orders the runs.
@@ -180,8 +176,7 @@ def _list_upgraded(plan: Plan) -> set[str]:
 
 def _list_retired(plan: Plan) -> set[str]:
     """Return the components of the machines that a plan removes."""
-    declarations = (step.declaration for step in plan)
-    return {f"machine {item.machine}" for item in declarations if item.disruption.node_action == "delete"}
+    return {f"machine {name}" for name in plan.list_nodes("delete")}
 
 
 def _list_resynced(plan: Plan) -> set[str]:

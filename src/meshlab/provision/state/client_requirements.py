@@ -84,9 +84,7 @@ def _require_node_names(plan: Plan, target: Target, steps: Collection[str] | Non
 
     A drain treats a missing Node as drained, so an upgrade would reboot a Node of another name with its pods.
     """
-    uncordoned = {
-        step.declaration.machine for step in plan if step.declaration.disruption.node_action == "uncordon"
-    }
+    uncordoned = plan.list_nodes("uncordon")
     drains = [
         step
         for step in plan

@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from meshlab.base.errors import InputError, LiveError
 from meshlab.base.parsing import read_bytes
@@ -51,13 +51,6 @@ _OMNI = "Omni"
 _MAX_REQUEST_IDS = 20
 
 
-class _Parsed[T](NamedTuple):
-    """A stored secret and its parsed form, which is valid until the secret changes."""
-
-    source: Secret[bytes]
-    value: T
-
-
 def _read_kubeconfig_file(kubeconfig: str) -> Secret[bytes]:
     from meshlab.live.kubernetes import KubernetesError
 
@@ -90,8 +83,8 @@ class Connections:
         """None outside a `probe_session`."""
         self._shared_breaker = get_shared_breaker()
         self._talos_clients = SingleFlightCache()
-        self._secrets_cache: _Parsed[SecretsBundle] | None = None
-        self._talosconfig_cache: _Parsed[Talosconfig] | None = None
+        self._parsed: dict[str, tuple[Secret[bytes], Any]] = {}
+        """By entry name, a stored secret and its parsed form, which is valid until the secret changes."""
 
     @classmethod
     def read_only(cls, target: Target, cluster: str) -> Connections:
@@ -244,11 +237,7 @@ class Connections:
         if stored is None:
             bound: Talosconfig | None = self._bound_clients.talos
             return bound
-        with self._lock:
-            if self._talosconfig_cache is None or self._talosconfig_cache.source != stored:
-                text = Secret(stored.reveal_text(), name="talosconfig")
-                self._talosconfig_cache = _Parsed(stored, Talosconfig.from_yaml(text))
-            return self._talosconfig_cache.value
+        return self._parse(TALOSCONFIG, stored, Talosconfig.from_yaml)
 
     @property
     def talos_secrets(self) -> SecretsBundle:
@@ -260,12 +249,14 @@ class Connections:
                 f"the Talos secrets of the bound cluster are not in {self.target.directory}: import the cluster with"
                 " `meshlab import --live TALOSCONFIG` and bind its target file"
             )
-        stored = self.secret_store.require(TALOS_SECRETS)
+        return self._parse(TALOS_SECRETS, self.secret_store.require(TALOS_SECRETS), SecretsBundle.from_yaml)
+
+    def _parse[T](self, name: str, stored: Secret[bytes], parse: Callable[[Secret[str]], T]) -> T:
         with self._lock:
-            if self._secrets_cache is None or self._secrets_cache.source != stored:
-                text = Secret(stored.reveal_text(), name=TALOS_SECRETS)
-                self._secrets_cache = _Parsed(stored, SecretsBundle.from_yaml(text))
-            return self._secrets_cache.value
+            if name not in self._parsed or self._parsed[name][0] != stored:
+                self._parsed[name] = stored, parse(Secret(stored.reveal_text(), name=name))
+            value: T = self._parsed[name][1]
+            return value
 
     @contextmanager
     def talos(
