@@ -164,6 +164,7 @@ def test_a_dry_run_admits_and_validates_a_new_pod(api: KubernetesApi, name: str,
     assert get_status(write, api, build_pod(hostNetwork=True)) == 403
     assert get_status(write, api, build_pod(serviceAccountName="missing")) == 403
     assert get_status(write, api, build_pod(restartPolicy="Sometimes")) == 422
+    assert get_status(write, api, build_pod(container={"resources": {"requests": {"cpu": "-1"}}})) == 422
     assert api.read(build_pod()) is None
 
 

@@ -113,15 +113,17 @@ def validate_labels(label_map: dict[str, str], field: str) -> list[StatusCause]:
 
 
 def validate_quantities(amounts: Object | None, field: str) -> list[StatusCause]:
-    return [
-        invalid_error(
-            f"{field}[{name}]",
-            str(value),
-            "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'",
-        )
-        for name, value in (amounts or {}).items()
-        if not _QUANTITY_PATTERN.match(str(value))
-    ]
+    causes = []
+    for name, value in (amounts or {}).items():
+        text = str(value)
+        if not _QUANTITY_PATTERN.match(text):
+            rule = (
+                "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
+            )
+            causes.append(invalid_error(f"{field}[{name}]", text, rule))
+        elif text.startswith("-"):
+            causes.append(invalid_error(f"{field}[{name}]", text, "must be greater than or equal to 0"))
+    return causes
 
 
 def validate_pod_spec(spec: Object, spec_path: str) -> list[StatusCause]:
