@@ -1,8 +1,12 @@
 """Locate the data files and pod programs that ship with meshlab, in a wheel or in a checkout."""
 
+import csv
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
+from typing import Any, NamedTuple
 
+from meshlab.base.distribution import Distribution
 from meshlab.base.environment.package_data import bundled_path
 from meshlab.base.errors import InputError
 from meshlab.model.profiles import CHAINS
@@ -43,3 +47,23 @@ def read_bundled_csv(name: str) -> str:
             raise InputError.single(str(path), f"the header differs from data/{name}", f"start with {header}")
         rows += lines[1:]
     return text.replace(f"# include chains/*/{name}", "\n".join(rows))
+
+
+class ChainParameter(NamedTuple):
+    """The bundled `value` of a parameter, and the text of the upper end of its range."""
+
+    value: Distribution
+    high: str
+
+
+@cache
+def load_chain_parameters(role: str) -> dict[str, ChainParameter]:
+    """Return a chain's rows of ``parameters.csv``, by names such as ``ethereum.resync``."""
+    parameters = {}
+    for row in csv.reader(read_bundled_csv("parameters.csv").splitlines()):
+        if row and row[0].startswith(f"{role}."):
+            name, distribution, _, _, high, source, *_ = row
+            kind, *numbers = distribution.split()
+            arguments: list[Any] = [kind, *map(float, numbers)]
+            parameters[name] = ChainParameter(replace(Distribution(*arguments), source=source), high)
+    return parameters

@@ -15,27 +15,17 @@ from typing import TYPE_CHECKING
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.assumptions.platform_notes import list_platform_notes
 from meshlab.model.assumptions.scope import compute_scope
-from meshlab.model.components import Component, Workload
+from meshlab.model.components import Workload, is_specified
 from meshlab.model.dependencies.edges import list_dependency_notes
 from meshlab.model.health.serving import kubernetes_api
 from meshlab.model.network.reachability import cannot_join_cluster
-from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
+from meshlab.model.platform.pod_replacement import find_failover_blocker
 from meshlab.model.topology import Topology
 
 if TYPE_CHECKING:
     from meshlab.model.scheduling import Placement
     from meshlab.model.scheduling.scheduler import Pod, Scheduler
 
-__all__ = [
-    "REASONS",
-    "Failover",
-    "failover_assumptions",
-    "find_failover_blocker",
-    "initial_placement",
-    "list_unready_members",
-    "required_pods",
-    "with_ready_pods",
-]
 
 _SIZE_FIELDS = ("cores", "memory")
 _RELEVANT_FIELDS_BY_KIND = {
@@ -171,11 +161,6 @@ def _count_ready_pods(scheduler: Scheduler, workload: Workload) -> int:
     )
 
 
-def _has_gap(component: Component, key: str) -> bool:
-    """Return whether an import had to assume the value of the field `key`."""
-    return any(gap.partition(":")[0] == key for gap in component.gaps)
-
-
 def _find_unsized_targets(topology: Topology, placement: Placement, workloads: list[Workload]) -> set[str]:
     """Return the machines of unknown size on which the pods of some workloads could be rescheduled."""
     from meshlab.model.scheduling import allocatable
@@ -223,7 +208,7 @@ def failover_assumptions(topology: Topology) -> tuple[str, ...]:
         f"{key} of {component.name}"
         for component in topology
         for key in _RELEVANT_FIELDS_BY_KIND.get(component.kind, ())
-        if _has_gap(component, key)
+        if not is_specified(component, key)
     ]
     if assumed_fields:
         notes.append(f"Assumed by the import (see `gaps` in the spec): {join_truncated(assumed_fields, 5)}.")

@@ -32,7 +32,7 @@ def identify_program[Client: _HasImages](image: str, candidates: Sequence[Client
     return identify_client(name.removeprefix("op-"), candidates) or identify_client(image, candidates)
 
 
-def _split_tag(image: str) -> tuple[str, str]:
+def split_tag(image: str) -> tuple[str, str]:
     """Return an image's name and its tag, which may be empty. The digest is dropped."""
     without_digest, _, _ = image.partition("@")
     parent_path, slash, last_segment = without_digest.rpartition("/")  # A registry's port has a colon too.
@@ -40,9 +40,15 @@ def _split_tag(image: str) -> tuple[str, str]:
     return parent_path + slash + base_name, tag
 
 
+def split_base_name(image: str) -> tuple[str, str]:
+    """Return the last segment of an image's name, and its tag, which may be empty."""
+    name, tag = split_tag(image)
+    return name.rpartition("/")[2], tag
+
+
 def _split_image_path(image: str) -> list[str]:
     """Return the segments of an image name, without its registry, tag and digest."""
-    name, _ = _split_tag(image)
+    name, _ = split_tag(image)
     segments = name.split("/")
     has_registry = len(segments) > 1 and ("." in segments[0] or ":" in segments[0])
     if has_registry:
@@ -57,13 +63,13 @@ def is_open_release(image: str) -> bool:
 
 def is_always_pulled(image: str) -> bool:
     """Return whether the default ``imagePullPolicy`` is ``Always``: no digest, and no tag but ``latest``."""
-    _, tag = _split_tag(image)
+    _, tag = split_tag(image)
     return bool(image) and "@" not in image and tag in ("", "latest")
 
 
 def parse_image_version(image: str) -> tuple[int, ...]:
     """Return the version in an image tag (``reth:v2.1.0``), or an empty tuple."""
-    _, tag = _split_tag(image)
+    _, tag = split_tag(image)
     match = _VERSION_TAG_PATTERN.match(tag) or re.search(r"-v(\d+(?:\.\d+)+)", tag)
     return split_version(match[1]) if match else ()
 

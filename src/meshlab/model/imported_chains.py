@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from meshlab.model.components.workload import Workload
+from meshlab.model.image_names import split_base_name
 from meshlab.model.profiles import CHAINS
 
 if TYPE_CHECKING:
@@ -33,9 +34,7 @@ def find_chain_role(workload: Workload) -> str:
     fields = {gap.partition(":")[0] for gap in workload.gaps}
     if "role" not in fields or "chain-network" in fields:
         return ""
-    without_digest, _, _ = workload.image.partition("@")
-    _, _, name_with_tag = without_digest.rpartition("/")
-    image, _, _ = name_with_tag.partition(":")
+    image, _ = split_base_name(workload.image)
     return next((role for role, profile in CHAINS.items() if image in profile.images), "")
 
 

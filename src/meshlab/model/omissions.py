@@ -26,7 +26,6 @@ from meshlab.model.providers import list_uncounted_providers
 from meshlab.model.topology import Topology
 
 Analysis = Literal["fail", "simulate", "availability"]
-_ALL: tuple[Analysis, ...] = ("fail", "simulate", "availability")
 _STEADY: tuple[Analysis, ...] = ("fail", "availability")
 
 _HIGH_LOSS = 0.01
@@ -42,9 +41,9 @@ class Omission:
     """A spec key that some analyses ignore. `find` yields the components in which its value is suspect."""
 
     key: str
-    analyses: tuple[Analysis, ...]
     find: Callable[[Topology], Iterable[str]]
     consequence: str
+    analyses: tuple[Analysis, ...] = ("fail", "simulate", "availability")
 
 
 def _find_lossy_links(topology: Topology) -> Iterable[str]:
@@ -184,84 +183,66 @@ _SEE_LATENCY = "traffic is assumed to get through; see `latency`"
 _SEE_SLOW_REQUESTS = "no request is assumed to time out; see `latency`"
 _SEE_CAPACITY = "see `capacity`"
 OMISSIONS = (
-    Omission("`loss`", _ALL, _find_lossy_links, _SEE_SLOW_REQUESTS),
-    Omission("timeouts from the `latency`", _ALL, _find_slow_links, _SEE_SLOW_REQUESTS),
-    Omission(
-        "intermittent stalls",
-        _STEADY,
-        _find_stalling_links,
-        "they add downtime; see `simulate`",
-    ),
+    Omission("`loss`", _find_lossy_links, _SEE_SLOW_REQUESTS),
+    Omission("timeouts from the `latency`", _find_slow_links, _SEE_SLOW_REQUESTS),
+    Omission("intermittent stalls", _find_stalling_links, "they add downtime; see `simulate`", _STEADY),
     Omission(
         "outages",
-        ("availability",),
         list_uncounted_providers,
         "they only delay pods that restart; see `simulate`",
+        ("availability",),
     ),
-    Omission("`bandwidth`", _ALL, _find_narrow_links, _SEE_LATENCY),
+    Omission("`bandwidth`", _find_narrow_links, _SEE_LATENCY),
     Omission(
         "the backup uplink",
-        _ALL,
         _find_unknown_backups,
         "whether it carries the chains alone is unknown; set its `bandwidth` and their `mode`",
     ),
     Omission(
         "`iops` and `throughput`",
-        _ALL,
         _find_unknown_disk_speeds,
         "whether the disk is fast enough for its chain is unknown; set them",
     ),
     Omission(
         "an assumed disk, interface or uplink",
-        _ALL,
         _find_assumed_shortages,
         "it would be too slow for the chains; state the real one",
     ),
-    Omission("`egress`", _ALL, _find_chain_egress_rules, "blockchain nodes are assumed to reach their peers"),
-    Omission("`network-rate`", _ALL, _find_narrow_interfaces, _SEE_LATENCY),
+    Omission("`egress`", _find_chain_egress_rules, "blockchain nodes are assumed to reach their peers"),
+    Omission("`network-rate`", _find_narrow_interfaces, _SEE_LATENCY),
     Omission(
         "`public-address`",
-        _ALL,
         _find_assumed_routes,
         "a private route to other sites is assumed; set `routed` or `nat`",
     ),
-    Omission("`mtu`", _ALL, _find_small_mtus, "path MTU discovery is assumed to work"),
+    Omission("`mtu`", _find_small_mtus, "path MTU discovery is assumed to work"),
+    Omission("`pod-mtu`", _find_oversized_pod_mtu, "large packets are assumed to get through; see `review`"),
     Omission(
-        "`pod-mtu`", _ALL, _find_oversized_pod_mtu, "large packets are assumed to get through; see `review`"
-    ),
-    Omission(
-        "`fsync`", _STEADY, _find_slow_voter_disks, "the Raft leader is assumed to be stable; see `simulate`"
+        "`fsync`", _find_slow_voter_disks, "the Raft leader is assumed to be stable; see `simulate`", _STEADY
     ),
     Omission(
         "`election`, `heartbeat` and `lease`",
-        _STEADY,
         _find_short_election_timeouts,
         "the Raft leader is assumed to be stable; see `simulate`",
+        _STEADY,
     ),
-    Omission(
-        "`dead-server-after`", _ALL, _find_removing_autopilots, "failed voters count towards the quorum"
-    ),
-    Omission("`quota` and `database-size`", _ALL, _find_full_databases, "etcd is assumed to accept writes"),
+    Omission("`dead-server-after`", _find_removing_autopilots, "failed voters count towards the quorum"),
+    Omission("`quota` and `database-size`", _find_full_databases, "etcd is assumed to accept writes"),
     Omission(
         "`cores` and `memory`",
-        _ALL,
         _find_small_control_plane_nodes,
         f"the control plane is assumed to run below the Talos minimum; {_SEE_CAPACITY}",
     ),
     Omission(
         "`cores`, `memory`, `max-pods` and other allocatable amounts",
-        _ALL,
         _find_overcommitted_nodes,
         f"pods run on their stated machine although they do not fit; {_SEE_CAPACITY}",
     ),
-    Omission("`memory`", _ALL, _find_overcommitted_hosts, "its machines are assumed to get all of theirs"),
+    Omission("`memory`", _find_overcommitted_hosts, "its machines are assumed to get all of theirs"),
     Omission(
-        "`storage` and disk `size`",
-        _ALL,
-        _find_overfull_disks,
-        f"the volumes are assumed to fit; {_SEE_CAPACITY}",
+        "`storage` and disk `size`", _find_overfull_disks, f"the volumes are assumed to fit; {_SEE_CAPACITY}"
     ),
-    Omission("`max-replicas`", _ALL, _find_autoscaled_workloads, f"autoscalers add no pods; {_SEE_CAPACITY}"),
+    Omission("`max-replicas`", _find_autoscaled_workloads, f"autoscalers add no pods; {_SEE_CAPACITY}"),
 )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, get_args
@@ -125,11 +125,8 @@ class Timeline:
             sorted(self.intervals, key=lambda interval: (interval.component, interval.start, interval.end))
         )
         object.__setattr__(self, "intervals", ordered)
-        object.__setattr__(
-            self,
-            "events",
-            tuple(sorted(self.events, key=lambda event: (event.time, event.component, event.text))),
-        )
+        events = sorted(self.events, key=lambda event: (event.time, event.component, event.text))
+        object.__setattr__(self, "events", tuple(events))
         for before, after in itertools.pairwise(ordered):
             if before.component == after.component and before.end > after.start + 1e-9:
                 raise ValueError(f"intervals of {before.component} overlap: {before} and {after}")
@@ -240,22 +237,16 @@ class Timeline:
 
     def __sub__(self, other: Timeline) -> tuple[Difference, ...]:
         """Return the periods in which both timelines cover a component and its states differ."""
-        return tuple(_iter_differences(self, other))
+        shared = sorted(set(self.components) & set(other.components))
+        return tuple(item for component in shared for item in _list_differences(self, other, component))
 
     def to_frame(self) -> pd.DataFrame:
         """Return the intervals as a DataFrame: component, state, start_s, end_s, length_s, cause."""
         import pandas as pd
 
         rows = [
-            (
-                interval.component,
-                str(interval.state),
-                interval.start,
-                interval.end,
-                interval.length,
-                interval.cause,
-            )
-            for interval in self.intervals
+            (item.component, str(item.state), item.start, item.end, item.length, item.cause)
+            for item in self.intervals
         ]
         return pd.DataFrame(rows, columns=["component", "state", "start_s", "end_s", "length_s", "cause"])
 
@@ -392,35 +383,20 @@ class Difference:
     theirs: State
 
 
-def _iter_differences(a: Timeline, b: Timeline) -> Iterator[Difference]:
-    for component in sorted(set(a.components) & set(b.components)):
-        end = min(a.horizon, b.horizon)
-        boundaries = sorted(
-            {
-                time_s
-                for interval in (*a.get_intervals(component), *b.get_intervals(component))
-                for time_s in (interval.start, interval.end)
-                if time_s <= end
-            }
-        )
-        open_difference: Difference | None = None
-        for start, stop in itertools.pairwise(boundaries):
-            ours = a.state_at(component, start)
-            theirs = b.state_at(component, start)
-            if ours is None or theirs is None or ours == theirs:
-                continue
-            if (
-                open_difference
-                and open_difference.end == start
-                and (open_difference.ours, open_difference.theirs) == (ours, theirs)
-            ):
-                open_difference = replace(open_difference, end=stop)
-                continue
-            if open_difference:
-                yield open_difference
-            open_difference = Difference(component, start, stop, ours, theirs)
-        if open_difference:
-            yield open_difference
+def _list_differences(a: Timeline, b: Timeline, component: str) -> list[Difference]:
+    intervals = (*a.get_intervals(component), *b.get_intervals(component))
+    edges = {time_s for interval in intervals for time_s in (interval.start, interval.end)}
+    periods = itertools.pairwise(sorted(time_s for time_s in edges if time_s <= min(a.horizon, b.horizon)))
+
+    def get_states(period: Span) -> tuple[State | None, State | None]:
+        return a.state_at(component, period[0]), b.state_at(component, period[0])
+
+    differences = []
+    for (ours, theirs), group in itertools.groupby(periods, get_states):
+        if ours is not None and theirs is not None and ours != theirs:
+            starts, ends = zip(*group, strict=True)
+            differences.append(Difference(component, starts[0], ends[-1], ours, theirs))
+    return differences
 
 
 def _interval_to_dict(interval: Interval) -> dict[str, Any]:

@@ -517,8 +517,6 @@ class Topology:
                     yield from ((machine, "member-of", component.name) for machine in component.machines)
                 case Firewall():
                     yield from ((component.name, "guards", machine) for machine in component.machines)
-                case _:
-                    pass
 
 
 def _find_unused_candidates(components: tuple[Component, ...]) -> set[str]:

@@ -2,13 +2,30 @@
 
 import ipaddress
 from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cached_property
 from itertools import combinations
+from typing import Literal
 
-from meshlab.model.components import Machine
+from meshlab.model.components import LoadBalancer, Machine
 from meshlab.model.topology import Topology
-from meshlab.review.address_ranges import AddressRange, iter_address_ranges
 from meshlab.review.edits import set_settings
-from meshlab.review.interface import Finding, Severity, is_specified, join_names, review_rule
+from meshlab.review.interface import (
+    Finding,
+    Severity,
+    is_specified,
+    join_names,
+    report,
+    report_error,
+    report_warning,
+    review_rule,
+)
+
+_CLUSTER_RANGES = {
+    "pods": "the pod CIDR",
+    "services": "the service CIDR",
+    "operators": "the operators' range",
+}
 
 RESERVED_RANGES: tuple[tuple[str, Severity, str], ...] = (
     ("172.17.0.0/16", "warning", "Docker's default bridge and some AWS services"),
@@ -16,6 +33,54 @@ RESERVED_RANGES: tuple[tuple[str, Severity, str], ...] = (
     ("169.254.0.0/16", "error", "link-local addresses and cloud metadata services"),
     ("224.0.0.0/3", "error", "multicast and reserved addresses"),
 )
+
+
+@dataclass(frozen=True)
+class AddressRange:
+    """An IP range and its purpose. `owner` is a component name, or "" for a cluster-wide range."""
+
+    cidr: str
+    kind: Literal["site", "zone", "machine", "pods", "services", "operators"]
+    owner: str = ""
+    site: str = ""
+
+    @property
+    def description(self) -> str:
+        return f"{self.cidr} of {self.owner}" if self.owner else f"{_CLUSTER_RANGES[self.kind]} {self.cidr}"
+
+    @cached_property
+    def network(self) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
+        return ipaddress.ip_network(self.cidr)
+
+    def overlaps(self, other: ipaddress.IPv4Network | ipaddress.IPv6Network) -> bool:
+        return self.network.version == other.version and self.network.overlaps(other)
+
+
+def iter_address_ranges(topology: Topology) -> Iterator[AddressRange]:
+    """Yield the specified ranges. A machine's primary address is included only if its site and zone have no range."""
+    networks = topology.networks
+    locations_with_range = {site.name for site in topology.sites if site.network}
+    locations_with_range |= {zone.name for zone in topology.zones if zone.subnet}
+    for site in topology.sites:
+        if site.network and is_specified(site, "network"):
+            yield AddressRange(site.network, "site", site.name, site.name)
+    for zone in topology.zones:
+        if zone.subnet and is_specified(zone, "subnet"):
+            yield AddressRange(zone.subnet, "zone", zone.name, zone.site)
+    for machine in topology.machines:
+        primary = (machine.address,) if not {machine.site, machine.zone} & locations_with_range else ()
+        for address in filter(None, (*primary, *machine.other_addresses)):
+            if is_specified(machine, "address"):
+                yield AddressRange(address, "machine", machine.name, machine.site)
+    for balancer in topology.get_components(LoadBalancer):
+        if balancer.address:
+            yield AddressRange(balancer.address, "machine", balancer.name)
+    yield AddressRange(networks.pods, "pods")
+    yield AddressRange(networks.services, "services")
+    for cidr in networks.operators:
+        # A /0 or /1 stands for the whole internet, not for a specific network.
+        if ipaddress.ip_network(cidr).prefixlen > 1:
+            yield AddressRange(cidr, "operators")
 
 
 @review_rule(
@@ -32,9 +97,7 @@ def check_etcd_advertised_subnet(topology: Topology) -> Iterator[Finding]:
         return
     sites = {machine.site for machine in topology.control_plane}
     networks = tuple(site.network for site in topology.sites if site.name in sites)
-    yield Finding(
-        "etcd-address-open",
-        "warning",
+    yield report_warning(
         tuple(machine.name for machine in multihomed),
         f"{join_names([machine.name for machine in multihomed])}: multiple addresses, "
         "but etcd's advertised subnet is not set",
@@ -70,9 +133,7 @@ def check_pod_network_size(topology: Topology) -> Iterator[Finding]:
     subnet_count = 2 ** max(0, node_prefix - pod_network.prefixlen)
     node_count = len(topology.machines)
     if subnet_count < node_count:
-        yield Finding(
-            "pods-network-too-small",
-            "error",
+        yield report_error(
             tuple(machine.name for machine in topology.machines[subnet_count:]),
             f"the pod CIDR {pod_network} has only {subnet_count} /{node_prefix} subnets for {node_count} nodes",
             "Each node needs its own pod subnet. Without one, its CNI has no addresses and it stays NotReady.",
@@ -95,15 +156,11 @@ def check_reserved_ranges(topology: Topology) -> Iterator[Finding]:
     for cidr, severity, used_by in RESERVED_RANGES:
         reserved_network = ipaddress.ip_network(cidr)
         overlapping_ranges = [
-            address_range
-            for address_range in iter_address_ranges(topology)
-            if address_range.network.version == reserved_network.version
-            and address_range.network.overlaps(reserved_network)
+            item for item in iter_address_ranges(topology) if item.overlaps(reserved_network)
         ]
         if overlapping_ranges:
             description = join_names([address_range.description for address_range in overlapping_ranges])
-            yield Finding(
-                "range-taken-elsewhere",
+            yield report(
                 severity,
                 tuple(address_range.owner for address_range in overlapping_ranges if address_range.owner)
                 or all_machines,
@@ -126,11 +183,10 @@ def check_ranges_overlap(topology: Topology) -> Iterator[Finding]:
     """Flag overlapping ranges, of which only one can be routed."""
     all_machines = tuple(machine.name for machine in topology.machines)
     for first_range, second_range in combinations(iter_address_ranges(topology), 2):
-        if not first_range.overlaps(second_range) or _may_overlap(first_range, second_range):
+        if not first_range.overlaps(second_range.network) or _may_overlap(first_range, second_range):
             continue
         affects_operators = "operators" in (first_range.kind, second_range.kind)
-        yield Finding(
-            "ranges-overlap",
+        yield report(
             "warning" if affects_operators else "error",
             tuple(filter(None, (first_range.owner, second_range.owner))) or all_machines,
             f"{second_range.description} overlaps {first_range.description}",

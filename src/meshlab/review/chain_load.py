@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from meshlab.model.chains.load import format_load
 from meshlab.model.resolved_design import resolve
 from meshlab.model.topology import Topology
-from meshlab.review.interface import Finding, review_rule
+from meshlab.review.interface import Finding, report_warning, review_rule
 
 if TYPE_CHECKING:
     from meshlab.simulate.verdict.row import LossRow
@@ -36,9 +36,7 @@ def _iter_overloads(topology: Topology, *, by_proxy: bool) -> Iterator[tuple[Los
 def check_chain_load_margin(topology: Topology) -> Iterator[Finding]:
     """Flag a chain that fails requests, or exceeds `max-load` or `max-latency`, after a loss that it must survive."""
     for row, message in _iter_overloads(topology, by_proxy=False):
-        yield Finding(
-            "chain-load-margin",
-            "warning",
+        yield report_warning(
             (row.service,),
             message,
             why="Near a limit, requests wait much longer, and a short spike can cause a lasting overload.",
@@ -55,9 +53,7 @@ def check_chain_proxy_limit(topology: Topology) -> Iterator[Finding]:
         rate = server.limit if server.limit < math.inf else row.chain.rate
         # By Little's law, the requests in flight are the rate times the service time. Twice that absorbs bursts.
         advised = max(math.ceil(2 * rate * server.mean_s), 2 * int(server.max_in_flight))
-        yield Finding(
-            "chain-proxy-limit",
-            "warning",
+        yield report_warning(
             (row.service,),
             message,
             why="The proxy rejects requests that the replicas could serve.",

@@ -1,4 +1,4 @@
-"""Review rules for the replicas and volumes of chain nodes."""
+"""Review rules for the replicas, volumes and settings of chain nodes."""
 
 import math
 import re
@@ -17,9 +17,10 @@ from meshlab.model.chains.client_needs import (
     read_cache_sizes,
     split_memory,
 )
+from meshlab.model.chains.files import require_deployable
 from meshlab.model.chains.recovery import estimate_recovery
-from meshlab.model.chains.replicas import get_pod_limit
-from meshlab.model.chains.settings import describe_other_mode
+from meshlab.model.chains.replicas import get_pod_limit, list_replicas
+from meshlab.model.chains.settings import UnsupportedChainSettings, UnsupportedClient, describe_other_mode
 from meshlab.model.components import Workload
 from meshlab.model.hardware.disks import find_volume_disk
 from meshlab.model.hardware.volume_layout import DATA_VOLUME, list_client_volumes
@@ -31,7 +32,16 @@ from meshlab.model.profiles.options import get_key
 from meshlab.model.tables.loading import load_requirements_table
 from meshlab.model.topology import Topology
 from meshlab.review.edits import set_fields
-from meshlab.review.interface import Finding, is_specified, join_names, review_rule
+from meshlab.review.interface import (
+    Finding,
+    is_specified,
+    join_names,
+    report,
+    report_error,
+    report_info,
+    report_warning,
+    review_rule,
+)
 
 MAX_USER_VOLUME_NAME_LENGTH = 34
 """Talos puts ``u-`` and the name into a partition label of 36 characters."""
@@ -50,9 +60,7 @@ def check_chain_volume_names(topology: Topology) -> Iterator[Finding]:
         for name, count in counts.items():
             if count == 1 and len(name) <= longest and re.fullmatch(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?", name):
                 continue
-            yield Finding(
-                "chain-volume-name",
-                "error",
+            yield report_error(
                 (workload.name,),
                 f"{workload.name} has {count} volumes named {name}"
                 if count > 1
@@ -72,9 +80,7 @@ def check_chain_machine_repeated(topology: Topology) -> Iterator[Finding]:
     """Flag a machine that is listed for several replicas of a chain."""
     for workload in (w for w in topology.workloads if w.is_designed_chain):
         if repeated := [name for name, count in Counter(workload.machines).items() if count > 1]:
-            yield Finding(
-                "chain-machine-repeated",
-                "error",
+            yield report_error(
                 (workload.name, *repeated),
                 f"{workload.name} lists {join_names(repeated)} more than once",
                 "A replica uses its machine's peer ports and user volume, so a machine runs only one.",
@@ -88,9 +94,7 @@ def check_chain_data_on_one_disk(topology: Topology) -> Iterator[Finding]:
     """Flag chain nodes that have all their data on one disk, against their vendor's advice."""
     for workload in topology.workloads:
         if machines := [name for name in workload.machines if needs_second_disk(topology, workload, name)]:
-            yield Finding(
-                "chain-data-on-one-disk",
-                "info",
+            yield report_info(
                 (workload.name, *machines),
                 f"{workload.name} has all its data on one disk of {join_names(machines)}; "
                 f"its vendor recommends {CHAINS[workload.role].disk_advice}",
@@ -143,9 +147,7 @@ def check_chain_pods_unprotected(topology: Topology) -> Iterator[Finding]:
         if workload.evictable and workload.mobility == "none":
             missing["tolerations for a lost node"] = f"`tolerations: [{', '.join(LOST_NODE_TAINTS)}]`"
         if missing and workload.object:
-            yield Finding(
-                "chain-pods-unprotected",
-                "warning",
+            yield report_warning(
                 (workload.name,),
                 f"the pods of {workload.name} lack {' and '.join(missing)}",
                 "Drains, or a lost link to the control plane, can then restart all replicas at once.",
@@ -162,9 +164,7 @@ def check_chain_first_sync(topology: Topology) -> Iterator[Finding]:
     """Report how long a new or erased chain replica syncs if it has no archive to start from."""
     for workload in (w for w in topology.workloads if w.is_designed_chain and not w.initial_data):
         client = get_deployment(workload).client
-        yield Finding(
-            "chain-first-sync",
-            "info",
+        yield report_info(
             (workload.name,),
             f"the first sync of {workload.name} takes {estimate_recovery(topology, workload).describe_first_sync()}",
             "A replica serves nothing until it has synced, and it syncs again after a lost disk.",
@@ -194,9 +194,7 @@ def check_chain_archive_mode(topology: Topology) -> Iterator[Finding]:
         mode = workload.mode or get_deployment(workload).mode
         if mismatch := describe_other_mode(workload.role, mode, workload.initial_data.url):
             problem, _, remedy = mismatch.partition(". ")
-            yield Finding(
-                "chain-archive-mode",
-                "warning",
+            yield report_warning(
                 (workload.name,),
                 f"the `initial-data` of {workload.name} {problem}",
                 "A plan refuses this archive for a new replica and for a resync.",
@@ -231,9 +229,7 @@ def check_chain_client_memory(topology: Topology) -> Iterator[Finding]:
             alike.setdefault(key, []).append(workload)
     for (_, _, shortage, advice), workloads in alike.items():
         names = [workload.name for workload in workloads]
-        yield Finding(
-            "chain-client-memory",
-            "warning",
+        yield report_warning(
             tuple(names),
             f"{join_names(names)} {'has' if len(names) == 1 else 'have'} too little memory: {shortage}",
             "A container that reaches its limit is killed. All replicas see the same blocks, so they can be"
@@ -304,9 +300,7 @@ def check_chain_cache_cut(topology: Topology) -> Iterator[Finding]:
             least = find_least_pod_memory(workload, 0, _MIB * size_mib / client.max_cache_share)
             if math.isfinite(least):
                 advice += f", or {_advise_pod_size(topology, workload, least)}"
-            yield Finding(
-                "chain-cache-cut",
-                "warning",
+            yield report_warning(
                 (workload.name,),
                 message=f"{client.program} of {workload.name} would cut {option} from {size_mib:.0f} to {allowed_mib}",
                 why=f"It allows {client.max_cache_share:.0%} of its container's memory limit for that cache.",
@@ -329,3 +323,36 @@ def _find_largest_cache_mib(workload: Workload, client: ChainClient, option: str
         return size_mib > _get_allowed_cache_mib(resized, client)
 
     return bisect_left(range(allowed_mib + 1), True, key=is_cut) - 1
+
+
+@review_rule(
+    "chain-not-deployable",
+    sources=["https://geth.ethereum.org/docs/fundamentals/command-line-options"],
+)
+def check_chain_deployable(topology: Topology) -> Iterator[Finding]:
+    """Flag chain settings that `plan` refuses. Another client or mode is only noted, because analyses support it."""
+    for workload in (w for w in topology.workloads if w.is_designed_chain):
+        replicas = list_replicas(topology, workload)[:1]
+        evidence = f"workloads {workload.name}: chain-network, mode, image, args, files"
+        try:
+            for replica in replicas:
+                require_deployable(replica)
+        except (UnsupportedChainSettings, InputError) as error:
+            yield report(
+                "info" if isinstance(error, UnsupportedClient) else "error",
+                (workload.name,),
+                f"meshlab cannot deploy {workload.name} with its settings",
+                "The analyses can use them, but `plan` and `export` refuse them.",
+                evidence,
+                f"{str(error).removeprefix(f'{workload.name}: ').rstrip('.')}.",
+            )
+            continue
+        if notes := [note for replica in replicas for note in replica.configuration.notes]:
+            yield report_info(
+                (workload.name,),
+                f"{workload.name} may not work with its settings",
+                "A plan deploys them, but the clients may not start, sync or answer.",
+                evidence,
+                f"{'. '.join(notes)}.",
+                lacks_input=True,
+            )

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from meshlab.base.parsing.table import CsvTable
+from meshlab.model.image_names import split_base_name
 from meshlab.model.tables.loading import load_user_tables
 from meshlab.model.tables.versions import merge_version_rows
 from meshlab.model.topology import Topology
@@ -60,14 +61,15 @@ def find_compatibility_range(
     subject: str, dependency: str, topology: Topology | None = None
 ) -> CompatibilityRange | None:
     """Return the first range for a subject and dependency, regardless of the subject's version."""
-    return next(
-        (
-            row
-            for row in load_compatibility_ranges(topology)
-            if (row.subject, row.dependency) == (subject, dependency)
-        ),
-        None,
-    )
+    return next(iter(list_compatibility_ranges(subject, dependency, topology)), None)
+
+
+def list_compatibility_ranges(
+    subject: str, dependency: str, topology: Topology | None
+) -> list[CompatibilityRange]:
+    """Return the ranges of a dependency, one for each version of the subject."""
+    rows = load_compatibility_ranges(topology)
+    return [row for row in rows if (row.subject, row.dependency) == (subject, dependency)]
 
 
 @lru_cache(maxsize=1024)
@@ -83,7 +85,7 @@ def format_version(version: Version) -> str:
 
 def parse_image(text: str) -> tuple[str, Version]:
     """Return an image's base name and version: ``("agave", (3, 0, 0))`` for ``anzaxyz/agave:v3.0.0``."""
-    name, _, tag = text.partition("@")[0].rpartition("/")[2].partition(":")
+    name, tag = split_base_name(text)
     return name, parse_version(tag)
 
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from meshlab.model.components import LoadBalancer
 from meshlab.model.resolved_design import resolve
 from meshlab.model.topology import Topology
-from meshlab.review.interface import Finding, join_names, review_rule
+from meshlab.review.interface import Finding, join_names, report_info, report_warning, review_rule
 
 _MAX_LISTED_ITEMS = 3
 
@@ -25,9 +25,7 @@ def check_unreviewed_components(topology: Topology) -> Iterator[Finding]:
     if topology.left_out:
         notes.append(f"items left out of the import: {len(topology.left_out)}")
     if notes:
-        yield Finding(
-            "not-judged",
-            "info",
+        yield report_info(
             (*applications, *balancers) or tuple(site.name for site in topology.sites),
             "; ".join(notes),
             "Availability, simulations and advice exclude failures of components that are not modelled.",
@@ -53,9 +51,7 @@ def check_import_incomplete(topology: Topology) -> Iterator[Finding]:
     """Warn that the review does not cover the parts of a cluster that were not imported."""
     scope = resolve(topology).coverage
     if scope.missing:
-        yield Finding(
-            "import-incomplete",
-            "warning",
+        yield report_warning(
             tuple(site.name for site in topology.sites),
             f"the import is incomplete: it covers only {scope.summary}",
             "Results that the missing part could change are unknown.",

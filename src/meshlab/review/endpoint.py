@@ -20,6 +20,9 @@ from meshlab.review.interface import (
     is_specified,
     join_names,
     list_location_fields,
+    report,
+    report_error,
+    report_warning,
     review_rule,
 )
 
@@ -42,8 +45,7 @@ def check_single_machine_endpoint(topology: Topology) -> Iterator[Finding]:
         machine = targets[0] if len(targets) == 1 and len(balancer.targets) == 1 else None
     if machine is None or len(control_plane) < 2:
         return
-    yield Finding(
-        "endpoint-is-one-machine",
+    yield report(
         "warning" if machine.role == "control-plane" else "error",
         (machine.name, *([balancer.name] if balancer else [])),
         f"the API endpoint {topology.networks.endpoint} points only to {machine.name}"
@@ -75,8 +77,7 @@ def check_endpoint_owner(topology: Topology) -> Iterator[Finding]:
     if problem is None:
         return
     severity, description = problem
-    yield Finding(
-        "endpoint-of-nobody",
+    yield report(
         severity,
         tuple(machine.name for machine in topology.control_plane),
         f"the endpoint {endpoint} {description}",
@@ -128,9 +129,7 @@ def check_load_balancer_hairpin(topology: Topology) -> Iterator[Finding]:
         if not preserves_ip or not balancer.targets or balancer.technology in ("vip", "dns"):
             continue
         setting = "is not set (AWS enables it for instance targets)" if by_default else "true"
-        yield Finding(
-            "load-balancer-hairpin",
-            "warning",
+        yield report_warning(
             (balancer.name, *balancer.targets),
             f"{join_names(balancer.targets)} {'may get' if by_default else 'get'} "
             f"no response when {balancer.name} routes "
@@ -156,9 +155,7 @@ def check_vip_across_networks(topology: Topology) -> Iterator[Finding]:
         targets = [topology.machine(name) for name in balancer.targets if name in topology]
         if balancer.technology != "vip":
             continue
-        locations_known = all(
-            is_specified(*field) for machine in targets for field in list_location_fields(topology, machine)
-        )
+        locations_known = all(is_specified(*field) for field in list_location_fields(topology, *targets))
         locations = sorted({machine.place for machine in targets}) if locations_known else []
         subnet = subnets.get(locations[0], "") if len(locations) == 1 else ""
         is_outside_subnet = bool(
@@ -180,9 +177,7 @@ def check_vip_across_networks(topology: Topology) -> Iterator[Finding]:
             message = (
                 f"virtual IP {balancer.address} is outside {subnet}, the network of {join_names(locations)}"
             )
-        yield Finding(
-            "vip-across-networks",
-            "error",
+        yield report_error(
             (balancer.name, *balancer.targets),
             message,
             "A virtual IP is announced by ARP, which does not cross zones, subnets or sites. The IP works in at most "
@@ -221,9 +216,7 @@ def check_vip_conflict(topology: Topology) -> Iterator[Finding]:
     }
     for balancer in topology.get_components(LoadBalancer):
         if balancer.technology == "vip" and (owner := owners.get(balancer.address)):
-            yield Finding(
-                "vip-is-taken",
-                "error",
+            yield report_error(
                 (balancer.name, owner.name),
                 f"the virtual IP {balancer.address} is also the address of {owner.name}",
                 "Two machines can answer for this address, so packets may reach either. etcd may also advertise it as "

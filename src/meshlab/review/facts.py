@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from meshlab.base.errors import InputError
 from meshlab.model.tables.expiry import Fact, describe_expired, list_facts, select_expired
 from meshlab.model.topology import Topology
-from meshlab.review.interface import Finding, review_rule
+from meshlab.review.interface import Finding, report_warning, review_rule
 
 FACTS_EXPIRED = "facts-expired"
 _REASON = "Vendors and networks change after a row was checked. A later fork, release or price is unknown."
@@ -28,7 +28,7 @@ def check_facts_expired(topology: Topology) -> Iterator[Finding]:
         evidence = _format_rows(expired)
         fix = "Update meshlab, or put current rows in facts.csv beside the spec; see docs/facts.md."
     sites = tuple(site.name for site in topology.sites)
-    yield Finding(FACTS_EXPIRED, "warning", sites, message, why=_REASON, evidence=evidence, fix=fix)
+    yield report_warning(sites, message, why=_REASON, evidence=evidence, fix=fix)
 
 
 def _format_rows(facts: Sequence[Fact]) -> str:

@@ -20,7 +20,14 @@ from meshlab.review.ingress import (
     find_stated_openings,
     find_unprotected_control_plane,
 )
-from meshlab.review.interface import Finding, join_names, review_rule
+from meshlab.review.interface import (
+    Finding,
+    join_names,
+    report_error,
+    report_info,
+    report_warning,
+    review_rule,
+)
 from meshlab.review.node_ports import find_blocked_pairs, iter_node_services
 
 INTERNAL_SERVICES = (
@@ -57,7 +64,6 @@ def check_api_public(topology: Topology) -> Iterator[Finding]:
     openings = find_openings(topology, [("tcp", 6443)], topology.control_plane)
     for opening in openings:
         yield opening.report(
-            "api-public",
             "error",
             "opens the Kubernetes API (TCP 6443)",
             reason,
@@ -66,9 +72,7 @@ def check_api_public(topology: Topology) -> Iterator[Finding]:
         )
     unprotected = find_unprotected_control_plane(topology)
     if unprotected:
-        yield Finding(
-            "api-public",
-            "warning",
+        yield report_warning(
             unprotected,
             f"no inbound rules are specified for {join_names(unprotected)}, so TCP 6443 may be public",
             reason,
@@ -83,14 +87,11 @@ def check_api_public(topology: Topology) -> Iterator[Finding]:
             for rule in firewall.rules
             if opens_port(rule, "tcp", 6443)
         ]
-        yield Finding(
-            "api-public",
-            "info",
-            tuple(
-                dict.fromkeys(
-                    firewall.name for m in topology.control_plane for firewall in find_firewalls(topology, m)
-                )
-            ),
+        firewalls = [
+            firewall.name for m in topology.control_plane for firewall in find_firewalls(topology, m)
+        ]
+        yield report_info(
+            tuple(dict.fromkeys(firewalls)),
             "checked: the Kubernetes API (TCP 6443) is open only to known ranges",
             reason,
             "firewalls " + ("; ".join(rules) or "allow no traffic on tcp 6443"),
@@ -106,7 +107,6 @@ def check_etcd_ports_public(topology: Topology) -> Iterator[Finding]:
     """Flag etcd ports open to the internet."""
     for opening in find_openings(topology, [("tcp", 2379), ("tcp", 2380)], topology.control_plane):
         yield opening.report(
-            "etcd-ports-public",
             "error",
             "opens the etcd ports",
             "etcd stores all cluster secrets; only API servers and other etcd members need access.",
@@ -124,9 +124,7 @@ def check_worker_firewall(topology: Topology) -> Iterator[Finding]:
     if unprotected_workers:
         ports = ["UDP 51820"] if topology.overlay else ["the ports that nodes use to reach each other"]
         ports.append("those of your exposed Services")
-        yield Finding(
-            "no-worker-firewall",
-            "warning",
+        yield report_warning(
             unprotected_workers,
             f"no firewall is specified for {join_names(unprotected_workers)}",
             "The Talos API (50000), the kubelet (10250), unauthenticated VXLAN (4789) and all NodePorts are open to "
@@ -160,9 +158,8 @@ def _build_wireguard_rule(port: int) -> FirewallRule:
 )
 def check_node_ports_closed(topology: Topology) -> Iterator[Finding]:
     """Flag firewalls that block node-to-node ports in a cluster without an overlay."""
-    if topology.overlay is not None:
-        return  # All node-to-node traffic uses the overlay's single UDP port.
-    if not topology.get_components(Firewall):
+    # With an overlay, all node-to-node traffic uses its single UDP port.
+    if topology.overlay is not None or not topology.get_components(Firewall):
         return
     pairs_by_service = {
         service: list(find_blocked_pairs(topology, service)) for service in iter_node_services(topology)
@@ -178,17 +175,10 @@ def check_node_ports_closed(topology: Topology) -> Iterator[Finding]:
         if targets.keys() & firewall.machines or (firewall.egress and sources.intersection(firewall.machines))
     ]
     source, target = next(iter(blocked_pairs.values()))[0]
-    yield Finding(
-        "node-ports-closed",
-        "error",
+    yield report_error(
         (*firewalls, *targets),
-        f"{join_names(list(firewalls))} block node-to-node traffic to "
-        f"{join_names([s.description for s in blocked_pairs])}, so {source.name} "
-        f"cannot reach {target.name}"
-        if len(firewalls) > 1
-        else f"{join_names(list(firewalls))} blocks node-to-node traffic "
-        f"to {join_names([s.description for s in blocked_pairs])}, so "
-        f"{source.name} cannot reach {target.name}",
+        f"{join_names(firewalls)} {'block' if len(firewalls) > 1 else 'blocks'} node-to-node traffic to "
+        f"{join_names([s.description for s in blocked_pairs])}, so {source.name} cannot reach {target.name}",
         "Nodes need 2380 for etcd peers, 50001 for certificates, 10250 for kubelets, and VXLAN for pod traffic. A "
         "blocked port looks like a failed node; if etcd's ports are blocked, the first etcd member waits forever.",
         "overlay: not set; "
@@ -215,7 +205,6 @@ def check_node_ports_public(topology: Topology) -> Iterator[Finding]:
     for opening in find_openings(topology, list(names), topology.machines):
         exposed_services = list(dict.fromkeys(names[port] for port in opening.ports))
         yield opening.report(
-            "node-ports-public",
             "error" if "pod VXLAN" in exposed_services else "warning",
             f"exposes {join_names(exposed_services)}",
             "The kubelet can run commands in any pod on its node, trustd signs certificates for anyone with the "
@@ -232,7 +221,6 @@ def check_talos_api_public(topology: Topology) -> Iterator[Finding]:
     """Flag a Talos API open to the internet. It can wipe a node and is protected only by mTLS."""
     for opening in find_openings(topology, [("tcp", 50000)], topology.machines):
         yield opening.report(
-            "talos-api-public",
             "warning",
             "opens the Talos API (TCP 50000)",
             "The Talos API can reboot, reset and wipe nodes, and is unauthenticated in maintenance mode.",
@@ -251,9 +239,7 @@ def check_chain_api_public(topology: Topology) -> Iterator[Finding]:
     firewalls = EffectiveFirewalls(topology)
     for workload in (item for item in topology.workloads if item.is_blockchain):
         if workload.expose and (ranges := select_internet(workload.expose.sources)):
-            yield Finding(
-                "chain-api-public",
-                "warning",
+            yield report_warning(
                 (workload.name,),
                 f"the APIs of {workload.name} are exposed to the internet",
                 reason,
@@ -264,7 +250,6 @@ def check_chain_api_public(topology: Topology) -> Iterator[Finding]:
         for opening in _find_chain_openings(topology, firewalls, workload):
             ports = "TCP " + join_names([str(port) for _, port in sorted(set(opening.ports))])
             yield replace(opening, components=(workload.name, *opening.components)).report(
-                "chain-api-public",
                 "warning",
                 f"opens the APIs of {workload.name} ({ports})",
                 reason,
@@ -309,9 +294,7 @@ def _find_chain_openings(
 def check_firewall_unknown(topology: Topology) -> Iterator[Finding]:
     """Flag patches that cannot be read, and may therefore open any port."""
     for problem, names in _find_unknown(topology, topology.machines).items():
-        yield Finding(
-            "firewall-unknown",
-            "warning",
+        yield report_warning(
             tuple(names),
             f"the firewall of {join_names(names)} is not fully checked, because a patch cannot be read",
             "A patch can add firewall rules, or replace all of them.",
@@ -343,9 +326,7 @@ def check_wireguard_port_closed(topology: Topology) -> Iterator[Finding]:
     )
     unprotected = find_unprotected_control_plane(topology)
     if unprotected:
-        yield Finding(
-            "wireguard-port-closed",
-            "warning",
+        yield report_warning(
             (overlay.name, *unprotected),
             f"no inbound rules are specified for {join_names(unprotected)}, so UDP {port} may be closed",
             reason,
@@ -390,9 +371,7 @@ def _describe_blocked_tunnels(topology: Topology, pairs: list[tuple[Machine, Mac
         rule.protocol == "tcp" and rule.ports == (port, port) for f in firewalls for rule in f.rules
     )
     a, b = pairs[0]
-    return Finding(
-        "wireguard-port-closed",
-        "error",
+    return report_error(
         (*names, *sorted(machines)),
         f"the rules of {join_names(names)} block UDP {port} between {a.name} and {b.name}"
         + (f", and for {len(pairs)} node pairs in all" if len(pairs) > 1 else "")
@@ -426,9 +405,7 @@ def _describe_open_tunnels(topology: Topology, machines: list[Machine], port: in
         for peer in topology.machines
         for machine in machines
     )
-    return Finding(
-        "wireguard-port-closed",
-        "info",
+    return report_info(
         (*(firewall.name for firewall in firewalls), *names),
         f"checked: UDP {port} is open for the tunnels of {join_names(names)}"
         + (", provided that the rules include the NAT's public address" if assumes_address else ""),

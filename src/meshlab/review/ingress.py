@@ -11,7 +11,7 @@ from meshlab.model.firewall.rules import find_firewalls, format_port_range, list
 from meshlab.model.network.ranges import select_internet
 from meshlab.model.topology import Topology
 from meshlab.review.edits import Edit
-from meshlab.review.interface import Finding, Severity, join_names
+from meshlab.review.interface import Finding, Severity, join_names, report
 
 TALOS_AWS_GUIDE = "The Talos guide for AWS"
 _DEFAULT_ACTION_HINT = (
@@ -53,11 +53,10 @@ class Opening:
         return partial(_restrict_ports, self, sources) if self.public_sources else None
 
     def report(
-        self, rule: str, severity: Severity, effect: str, why: str, fix: str, edit: Edit | None = None
+        self, severity: Severity, effect: str, why: str, fix: str, edit: Edit | None = None
     ) -> Finding:
         """Return the finding. If another device may filter the port, it is a warning, which a spec can accept."""
-        return Finding(
-            rule,
+        return report(
             "warning" if self.may_be_filtered else severity,
             self.components,
             f"{self.subject} {effect} to the internet",

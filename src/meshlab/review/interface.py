@@ -6,6 +6,7 @@ A rule inspects a topology and yields findings. Each finding has a severity, a r
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import asdict, dataclass, replace
 from dataclasses import field as dataclass_field
+from functools import partial
 from typing import Any, Literal, Self
 
 from meshlab.base.messages import sanitize
@@ -78,6 +79,12 @@ class Finding:
         return document
 
 
+report = partial(Finding, "")
+"""Return a finding without a rule id. The rule that yields it adds its own."""
+report_error = partial(Finding, "", "error")
+report_warning = partial(Finding, "", "warning")
+report_info = partial(Finding, "", "info")
+
 RuleFunction = Callable[[Topology], Iterator[Finding]]
 
 
@@ -96,20 +103,25 @@ class ReviewRule:
 
     def check(self, topology: Topology) -> Iterator[Finding]:
         """Yield the rule's findings for a design."""
-        return self._function(topology)
+        for finding in self._function(topology):
+            lacks_id = isinstance(finding, Finding) and finding.rule == ""  # A plug-in can yield anything.
+            yield replace(finding, rule=self.id) if lacks_id else finding
 
     __call__ = check
 
 
 def review_rule(rule_id: str, *, sources: Iterable[str]) -> Callable[[RuleFunction], ReviewRule]:
-    """Return a decorator that turns a function into a rule. It runs once an entry point or `RULES` lists it."""
+    """Return a decorator that turns a function into a rule. It runs if it is in a topic module or an entry point."""
     return lambda function: ReviewRule(rule_id, sources, function)
 
 
-def list_location_fields(topology: Topology, machine: Machine) -> tuple[FieldReference, ...]:
-    """Return the fields that determine a machine's location: its zone, its site, and the site's own definition."""
-    sites = [site for site in topology.sites if site.name == machine.site]
-    return (machine, "zone"), (machine, "site"), *((site, "site") for site in sites)
+def list_location_fields(topology: Topology, *machines: Machine) -> list[FieldReference]:
+    """Return the fields that determine where machines are: their zone, their site, and the site's own definition."""
+    fields: list[FieldReference] = []
+    for machine in machines:
+        fields += [(machine, "zone"), (machine, "site")]
+        fields += [(site, "site") for site in topology.sites if site.name == machine.site]
+    return fields
 
 
 def join_names(given: tuple[str, ...] | list[str]) -> str:

@@ -7,7 +7,7 @@ from meshlab.model.health.serving import BooleanConditions, workload_available
 from meshlab.model.network.internet import get_internet_routes, list_chain_sites
 from meshlab.model.resolved_design import resolve
 from meshlab.model.topology import Topology
-from meshlab.review.interface import Finding, join_names, review_rule
+from meshlab.review.interface import Finding, join_names, report, report_info, review_rule
 
 
 class _BrokenRoute(BooleanConditions):
@@ -48,8 +48,7 @@ def check_single_uplink(topology: Topology) -> Iterator[Finding]:
         causes, affected = (list(dict.fromkeys(names)) for names in zip(*fatal, strict=True))
         gateway = routes.gateways[site]
         is_assumed = not (gateway or routes.stated_uplinks[site])
-        yield Finding(
-            "single-uplink",
+        yield report(
             "info" if is_assumed else "warning",
             (*causes, *affected),
             f"the loss of {' or '.join(causes)} cuts {join_names(affected)} off from the internet"
@@ -84,9 +83,7 @@ def check_peer_traffic_route(topology: Topology) -> Iterator[Finding]:
         if not (chains := chain_sites.get(site.name)):
             continue
         if site.internet_via:
-            yield Finding(
-                "peer-traffic-route",
-                "info",
+            yield report_info(
                 (site.name, site.internet_via, *chains),
                 f"KubeSpan alone does not send the peer traffic of {join_names(chains)} through {site.internet_via}",
                 reason,
@@ -95,9 +92,7 @@ def check_peer_traffic_route(topology: Topology) -> Iterator[Finding]:
                 "neither. `cost` gives the egress bill, and `capacity` the bandwidth limit.",
             )
         elif topology.overlay and not site.is_cloud and len(topology.sites) > 1:
-            yield Finding(
-                "peer-traffic-route",
-                "info",
+            yield report_info(
                 (site.name, topology.overlay.name, *chains),
                 f"the peer traffic of {join_names(chains)} leaves through the uplink of {site.name}, "
                 "not through KubeSpan",

@@ -12,7 +12,15 @@ from meshlab.model.profiles import CHAINS
 from meshlab.model.topology import Topology
 from meshlab.review.edits import set_fields, set_settings
 from meshlab.review.endpoint_host import find_machine_by_host
-from meshlab.review.interface import Finding, is_specified, join_names, review_rule
+from meshlab.review.interface import (
+    Finding,
+    is_specified,
+    join_names,
+    report,
+    report_error,
+    report_warning,
+    review_rule,
+)
 
 GIB = 2.0**30
 TALOS_REQUIREMENTS = {
@@ -42,8 +50,7 @@ def check_below_talos_minimum(topology: Topology) -> Iterator[Finding]:
     for (role, level, shortfall), machines in undersized_machines.items():
         role_label = "control-plane node" if role == "control-plane" else "worker"
         level_label = "minimum" if level == "minimum" else "recommendation"
-        yield Finding(
-            "below-talos-minimum",
+        yield report(
             "error" if level == "minimum" else "warning",
             tuple(machines),
             f"{join_names(machines)}: only {shortfall}; "
@@ -102,9 +109,7 @@ def check_instance_size(topology: Topology) -> Iterator[Finding]:
                 machines_by_type[instance].append(machine.name)
     for instance, names in machines_by_type.items():
         size = _format_resources(instance.memory, instance.cores)
-        yield Finding(
-            "instance-smaller-than-stated",
-            "warning",
+        yield report_warning(
             tuple(names),
             f"{join_truncated(names, 5)}: {instance.name} has {size}, less than the spec states",
             "Capacity is computed from `cores` and `memory`, so pods that seem to fit can stay Pending.",
@@ -124,9 +129,7 @@ def check_low_uptime(topology: Topology) -> Iterator[Finding]:
         repair_s = component.reliability.repair.mean
         if unavailability <= MAX_PLAUSIBLE_UNAVAILABILITY and repair_s <= MAX_PLAUSIBLE_REPAIR_S:
             continue
-        yield Finding(
-            "hardly-ever-up",
-            "warning",
+        yield report_warning(
             (component.name,),
             f"the spec implies that {component.name} is down {unavailability:.0%} of the time, "
             f"{humanize_duration(repair_s)} per failure",
@@ -159,9 +162,7 @@ def check_machine_overcommitted(topology: Topology) -> Iterator[Finding]:
                 humanize_bytes(n) if resource in ("memory", "ephemeral-storage") else f"{n:g}"
                 for n in (requested, limit)
             ]
-            yield Finding(
-                "machine-overcommitted",
-                "error",
+            yield report_error(
                 (machine.name, *workloads),
                 f"requests on {machine.name} ({first_few(workloads)}) total {amounts[0]} {resource}, "
                 f"with {amounts[1]} allocatable",
@@ -191,9 +192,7 @@ def check_solana_sysctls(topology: Topology) -> Iterator[Finding]:
                 continue
             raised_keys = {line.partition("=")[0] for line in required_sysctls}
             other_sysctls = [line for line in machine.sysctls if line.partition("=")[0] not in raised_keys]
-            yield Finding(
-                "solana-sysctls",
-                "error",
+            yield report_error(
                 (workload.name, name),
                 f"{workload.name} will not start on {name}: sysctl limits are too low",
                 f"The {chain.title} validator exits at startup if the kernel limits on network buffers or "
@@ -220,8 +219,7 @@ def check_single_time_server(topology: Topology) -> Iterator[Finding]:
     external_count = len(servers) - len(internal_servers)
     if not servers or external_count > 1:
         return
-    yield Finding(
-        "time-server-alone",
+    yield report(
         "error" if not external_count else "warning",
         tuple(internal_servers) or tuple(machine.name for machine in topology.machines),
         f"the only time servers are the cluster's own machines, {join_names(internal_servers)}"
@@ -249,9 +247,7 @@ def check_host_overcommitted(topology: Topology) -> Iterator[Finding]:
         guests = topology.machines_in(host.name)
         total = sum(machine.memory for machine in guests)
         if 0 < host.memory < total:
-            yield Finding(
-                "host-overcommitted",
-                "warning",
+            yield report_warning(
                 (host.name, *(machine.name for machine in guests)),
                 f"the machines on {host.name} have {humanize_bytes(total)} of memory, "
                 f"but the host has {humanize_bytes(host.memory)}",
@@ -274,9 +270,7 @@ def check_node_not_ready(topology: Topology) -> Iterator[Finding]:
             statements.append(
                 f"{group.name} has {ready_voters} of {len(group.voters)} voters on Ready nodes and needs {group.quorum}"
             )
-    yield Finding(
-        "node-not-ready",
-        "warning",
+    yield report_warning(
         not_ready,
         "; ".join(statements),
         "N+1 results and simulations count a NotReady node as failed, including its votes.",
@@ -295,9 +289,7 @@ def check_instance_in_data_centre(topology: Topology) -> Iterator[Finding]:
         if names := [
             machine.name for machine in topology.machines_in(site.name) if _is_ec2_instance(machine)
         ]:
-            yield Finding(
-                "ec2-outside-aws",
-                "warning",
+            yield report_warning(
                 (site.name, *names),
                 f"the data centre {site.name} has EC2 instance types or Elastic IPs: {join_names(names)}",
                 "Their cost, repair time and reachability are those of AWS, which does not run them.",

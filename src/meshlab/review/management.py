@@ -9,7 +9,15 @@ from collections.abc import Iterator
 from meshlab.base.units import humanize_duration
 from meshlab.model.topology import Topology
 from meshlab.review.edits import set_fields
-from meshlab.review.interface import Finding, is_specified, review_rule
+from meshlab.review.interface import (
+    Finding,
+    is_specified,
+    report,
+    report_error,
+    report_info,
+    report_warning,
+    review_rule,
+)
 
 
 @review_rule(
@@ -23,9 +31,7 @@ def check_discovery_down_reboot(topology: Topology) -> Iterator[Finding]:
     discovery = topology.discovery
     overlay = topology.overlay
     if overlay is not None and discovery is None:
-        yield Finding(
-            "discovery-down-reboot",
-            "error",
+        yield report_error(
             (overlay.name,),
             "KubeSpan needs a discovery service, but the spec has none",
             "KubeSpan gets peer keys and addresses from discovery; Talos rejects KubeSpan without it.",
@@ -33,9 +39,7 @@ def check_discovery_down_reboot(topology: Topology) -> Iterator[Finding]:
             "Add a `discovery` section and set `overlay.discovery` to its name.",
         )
     elif overlay is not None and discovery is not None:
-        yield Finding(
-            "discovery-down-reboot",
-            "info",
+        yield report_info(
             (discovery.name,),
             f"a node that reboots while {discovery.name} is down finds no KubeSpan peers until discovery recovers",
             "A node loses its list of KubeSpan peers when it reboots. Running nodes keep their tunnels.",
@@ -54,9 +58,7 @@ def check_discovery_embedded(topology: Topology) -> Iterator[Finding]:
     """Flag a discovery service embedded in Omni: one outage stops both management and peer discovery."""
     discovery = topology.discovery
     if discovery is not None and discovery.within:
-        yield Finding(
-            "discovery-embedded",
-            "warning",
+        yield report_warning(
             (discovery.name, discovery.within),
             f"the discovery service is embedded in {discovery.within}, so they fail together",
             "Existing tunnels keep working, but a node that reboots or changes address finds no peers, and cannot be "
@@ -75,9 +77,7 @@ def check_omni_only_access(topology: Topology) -> Iterator[Finding]:
     omni = topology.orchestrator
     if omni is None:
         return
-    yield Finding(
-        "omni-is-the-only-door",
-        "info",
+    yield report_info(
         (omni.name,),
         "an Omni outage blocks kubectl, talosctl, scaling, upgrades and joins; workloads keep running",
         "Omni proxies all access. Break-glass credentials must be downloaded while Omni is up. They grant only the "
@@ -105,9 +105,7 @@ def check_omni_kms_reboot(topology: Topology) -> Iterator[Finding]:
         "cannot unlock its disk partitions, so a power failure during an Omni outage keeps the cluster down."
     )
     if not is_specified(omni, "disk-encryption"):
-        yield Finding(
-            "omni-kms-reboot",
-            "warning",
+        yield report_warning(
             (omni.name,),
             "the design does not specify whether Omni holds disk encryption keys",
             reason,
@@ -115,8 +113,7 @@ def check_omni_kms_reboot(topology: Topology) -> Iterator[Finding]:
             "Set `orchestrator.disk-encryption`. For encrypted disks, add a TPM or static key in a second key slot.",
         )
     elif omni.disk_encryption:
-        yield Finding(
-            "omni-kms-reboot",
+        yield report(
             "error" if omni.hosted == "saas" else "warning",
             (omni.name, *(m.name for m in topology.machines)),
             "nodes cannot boot while Omni is unreachable, because it holds their disk encryption keys",
@@ -125,9 +122,7 @@ def check_omni_kms_reboot(topology: Topology) -> Iterator[Finding]:
             "Add a second key slot that works offline (TPM), or disable Omni's disk encryption.",
         )
     else:
-        yield Finding(
-            "omni-kms-reboot",
-            "info",
+        yield report_info(
             (omni.name,),
             "checked: Omni holds no disk encryption keys, so nodes can reboot without it",
             reason,
@@ -145,9 +140,7 @@ def check_etcd_backups(topology: Topology) -> Iterator[Finding]:
     omni = topology.orchestrator
     for group in (group for group in topology.raft_groups if group.engine == "etcd"):
         if omni is None and not (topology.backups or group.backup_every):
-            yield Finding(
-                "etcd-without-backups",
-                "warning",
+            yield report_warning(
                 (group.name,),
                 f"the design states no backups of {group.name}",
                 "Talos takes none. If etcd's data is lost or damaged on every member, all Kubernetes objects are lost.",
@@ -158,8 +151,7 @@ def check_etcd_backups(topology: Topology) -> Iterator[Finding]:
             )
         elif omni is not None:
             is_enabled = bool(omni.backup_every)
-            yield Finding(
-                "etcd-without-backups",
+            yield report(
                 "info" if is_enabled else "warning",
                 (group.name, omni.name),
                 f"checked: in Omni mode, {group.name} is backed up every {humanize_duration(omni.backup_every)}"

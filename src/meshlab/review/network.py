@@ -17,7 +17,16 @@ from meshlab.model.releases import get_default_version
 from meshlab.model.topology import Topology
 from meshlab.review.compatibility import parse_version
 from meshlab.review.edits import Edit, set_fields, set_settings
-from meshlab.review.interface import Finding, is_specified, join_names, list_location_fields, review_rule
+from meshlab.review.interface import (
+    Finding,
+    is_specified,
+    join_names,
+    list_location_fields,
+    report,
+    report_info,
+    report_warning,
+    review_rule,
+)
 
 MAX_PACKET_LOSS = 0.2
 UNISOLATED_PODS_RISK = "pods-reach-all-pods"
@@ -38,9 +47,7 @@ def check_cilium_bypasses_kubespan(topology: Topology) -> Iterator[Finding]:
     """Note that Cilium's eBPF host routing bypasses the kernel's routes, and therefore KubeSpan."""
     if topology.overlay is None or topology.versions.cni != "cilium":
         return
-    yield Finding(
-        "cilium-past-kubespan",
-        "info",
+    yield report_info(
         (topology.overlay.name,),
         "Cilium with KubeSpan needs `bpf.hostLegacyRouting: true`, which cannot be checked from the spec",
         "With eBPF host routing (enabled by eBPF masquerading), pod traffic bypasses the KubeSpan tunnel. Pods behind "
@@ -58,9 +65,7 @@ def check_clear_text_bypass(topology: Topology) -> Iterator[Finding]:
     """Flag `allowDownPeerBypass`, which sends traffic unencrypted while a peer's tunnel is down."""
     overlay = topology.overlay
     if overlay is not None and overlay.allow_down_peer_bypass:
-        yield Finding(
-            "clear-text-bypass",
-            "warning",
+        yield report_warning(
             (overlay.name,),
             "traffic to a peer is sent unencrypted while its KubeSpan tunnel is down",
             "allowDownPeerBypass routes traffic for down or unknown peers outside the tunnel.",
@@ -78,9 +83,7 @@ def check_double_encapsulation(topology: Topology) -> Iterator[Finding]:
     """Flag KubeSpan advertising pod networks with flannel. That option is for CNIs with native routing."""
     overlay = topology.overlay
     if overlay is not None and overlay.advertise_kubernetes_networks and topology.versions.cni == "flannel":
-        yield Finding(
-            "doubly-wrapped-pods",
-            "warning",
+        yield report_warning(
             (overlay.name,),
             "KubeSpan advertises pod networks although flannel already encapsulates pod traffic",
             "advertiseKubernetesNetworks is for native routing; with flannel's VXLAN it creates competing routes.",
@@ -95,9 +98,7 @@ def check_link_packet_loss(topology: Topology) -> Iterator[Finding]:
     """Flag links whose packet loss is too high for TCP to work."""
     for link in topology.links:
         if link.loss > MAX_PACKET_LOSS and is_specified(link, "loss"):
-            yield Finding(
-                "link-loses-much",
-                "warning",
+            yield report_warning(
                 (link.name,),
                 f"{link.name} has a permanent packet loss of {link.loss:.0%}",
                 "A link's `loss` is its packet loss in normal operation. At 20 % loss, TCP stalls "
@@ -133,9 +134,7 @@ def check_pod_mtu(topology: Topology) -> Iterator[Finding]:
             edit = set_settings("networks", pod_mtu=max_mtu)
         else:
             fix = f"Configure {topology.versions.cni} for a pod MTU of {max_mtu}, and state it in networks.pod-mtu."
-        yield Finding(
-            "mtu-pod-overlay",
-            "warning",
+        yield report_warning(
             (overlay.name,),
             f"the pod MTU is {pod_mtu}, but only {max_mtu} bytes fit the KubeSpan tunnel after VXLAN overhead",
             reason,
@@ -148,9 +147,7 @@ def check_pod_mtu(topology: Topology) -> Iterator[Finding]:
             is_specified(component, "talos") for component in topology
         )
         condition = "" if is_stated else f", if the cluster has Talos {topology.versions.talos}"
-        yield Finding(
-            "mtu-pod-overlay",
-            "info",
+        yield report_info(
             (overlay.name,),
             f"checked: the pod MTU of {pod_mtu} fits the KubeSpan tunnel (maximum {max_mtu}){condition}",
             reason,
@@ -217,8 +214,7 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
     )
     if nat_pairs:
         sites = sorted({m.site for pair in nat_pairs for m in pair})
-        yield Finding(
-            "nat-peers-cannot-meet",
+        yield report(
             "error" if is_confirmed else "warning",
             tuple(sorted({m.name for pair in nat_pairs for m in pair})),
             f"{len(nat_pairs)} node pairs in {join_names(sites)} cannot connect because both ends are behind NAT"
@@ -232,9 +228,7 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
     if private_pairs := [(a, b) for a, b in unreachable_pairs if not (a.nat and b.nat)]:
         machines = {m.name: m for pair in private_pairs for m in pair}
         sites = sorted({a.site for pair in private_pairs for a, b in (pair, pair[::-1]) if not b.nat})
-        yield Finding(
-            "nat-peers-cannot-meet",
-            "warning",
+        yield report_warning(
             tuple(sorted(machines)),
             f"nodes in {join_names(sites)} cannot reach "
             f"{join_names(sorted(name for name, m in machines.items() if not m.nat))}: no public address",
@@ -247,9 +241,7 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
         return
     if any(not is_specified(m, "nat") for m in topology.machines):
         unknown_nodes = tuple(m.name for m in topology.machines if not is_specified(m, "nat"))
-        yield Finding(
-            "nat-peers-cannot-meet",
-            "warning",
+        yield report_warning(
             unknown_nodes,
             f"the design does not specify whether other sites can reach {join_names(unknown_nodes)} on UDP 51820",
             reason,
@@ -258,9 +250,7 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
         )
     elif behind_nat:
         sites = sorted({m.site for m in behind_nat})
-        yield Finding(
-            "nat-peers-cannot-meet",
-            "info",
+        yield report_info(
             tuple(m.name for m in behind_nat),
             f"checked: the nodes behind NAT in {join_names(sites)} reach other sites by public address or over a "
             "routed link",
@@ -279,9 +269,7 @@ def check_overlay_subnet(topology: Topology) -> Iterator[Finding]:
     overlay = topology.overlay
     if overlay is None or not overlay.claimed_prefix or overlay.claimed_prefix == 64:
         return
-    yield Finding(
-        "overlay-slash-24",
-        "warning",
+    yield report_warning(
         (overlay.name,),
         f"the design expects a /{overlay.claimed_prefix} overlay subnet, which KubeSpan does not provide",
         "KubeSpan has only an IPv6 ULA /64, derived from the cluster ID, with a /128 per node. It routes the nodes' "
@@ -305,9 +293,7 @@ def check_pod_isolation(topology: Topology) -> Iterator[Finding]:
     """Note a CNI that does not enforce NetworkPolicy objects, which the API server accepts regardless."""
     sensitive_workloads = tuple(w.name for w in topology.workloads if w.role)
     if sensitive_workloads and not topology.versions.enforces_network_policies:
-        yield Finding(
-            UNISOLATED_PODS_RISK,
-            "info",
+        yield report_info(
             sensitive_workloads,
             f"pods are not isolated: {topology.versions.network_policy_warning}",
             "A compromised pod can reach unauthenticated blockchain APIs and Vault's Raft port. NetworkPolicy objects "
@@ -341,8 +327,7 @@ def check_site_connectivity(topology: Topology) -> Iterator[Finding]:
             machine for machine in (*machines_a, *machines_b) if not is_publicly_reachable(machine)
         ]
         behind_nat = [machine.name for machine in unreachable if machine.nat and is_specified(machine, "nat")]
-        yield Finding(
-            "sites-cannot-meet",
+        yield report(
             "error" if behind_nat else "warning",
             (site_a.name, site_b.name, *(machine.name for machine in unreachable)),
             f"{site_a.name} and {site_b.name} cannot form one cluster: without an overlay, the other site cannot reach "
@@ -371,9 +356,7 @@ def check_underlay_mtu_too_small(topology: Topology) -> Iterator[Finding]:
         return
     for link in topology.links:
         if link.mtu < overlay.mtu + WIREGUARD_OVERHEAD_BYTES:
-            yield Finding(
-                "underlay-mtu-too-small",
-                "warning",
+            yield report_warning(
                 (link.name, overlay.name),
                 f"tunnel packets of up to {overlay.mtu + WIREGUARD_OVERHEAD_BYTES} "
                 f"bytes exceed the MTU of {link.name} ({link.mtu})"

@@ -3,22 +3,33 @@
 import math
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import combinations
 
-from meshlab.base.units import humanize_duration
-from meshlab.model.components import DrawnEdge, MachineGroup
+from meshlab.base.units import UNITS, humanize_duration
+from meshlab.model.components import DrawnEdge, MachineGroup, RaftGroup
 from meshlab.model.topology import Topology
 from meshlab.review.edits import set_fields
-from meshlab.review.interface import Finding, is_specified, join_names, list_location_fields, review_rule
-from meshlab.review.raft_groups import find_etcd_groups
-from meshlab.review.replacement_risk import describe_replacement_risk
+from meshlab.review.interface import (
+    Finding,
+    is_specified,
+    join_names,
+    list_location_fields,
+    report,
+    report_error,
+    report_warning,
+    review_rule,
+)
+from meshlab.review.raft_groups import find_etcd_groups, list_voters
 
 MAX_VOTERS = 7
 
 _WORKER_EDGE_LABEL = "Kubernetes API, kubelet"
+
+_YEAR_S = UNITS["duration"]["y"]
+_DAY_S = UNITS["duration"]["d"]
 
 
 @review_rule(
@@ -35,9 +46,7 @@ def check_etcd_in_scaling_group(topology: Topology) -> Iterator[Finding]:
         if group.technology != "autoscaling-group" or not voters:
             continue
         if group.provision:
-            yield Finding(
-                "asg-around-etcd",
-                "warning",
+            yield report_warning(
                 (group.name, *voters),
                 f"the suspended Auto Scaling groups of {group.name} do not replace or recover {join_names(voters)}",
                 "With scaling and health checks suspended, a group cannot terminate a voter, but it repairs nothing "
@@ -49,9 +58,7 @@ def check_etcd_in_scaling_group(topology: Topology) -> Iterator[Finding]:
             )
             continue
         etcd = next(raft for raft in find_etcd_groups(topology) if voters[0] in raft.voters)
-        yield Finding(
-            "asg-around-etcd",
-            "error",
+        yield report_error(
             (group.name, *voters),
             f"the Auto Scaling group {group.name} can terminate the etcd voters {join_names(voters)} at any time",
             "An ASG terminates before it replaces, and volumes and addresses are not carried over. AZRebalance can "
@@ -83,9 +90,7 @@ def check_control_plane_without_vote(topology: Topology) -> Iterator[Finding]:
     if not unlisted_nodes or len(groups) != 1 or not is_specified(groups[0], "voters"):
         return
     (group,) = groups
-    yield Finding(
-        "control-plane-without-vote",
-        "warning",
+    yield report_warning(
         (group.name, *unlisted_nodes),
         f"{join_names(unlisted_nodes)} will also join {group.name}, "
         f"giving it {len(control_plane)} voters, not {len(group.voters)}",
@@ -114,9 +119,7 @@ def check_etcd_edge_to_workers(topology: Topology) -> Iterator[Finding]:
             if machine.name not in voters
         ]
         if non_members:
-            yield Finding(
-                "etcd-edge-to-workers",
-                "warning",
+            yield report_warning(
                 (edge.source, edge.target, *non_members),
                 f"the diagram's arrow {edge.label!r} points to {join_names(non_members)}, which are not etcd members",
                 "Workers connect to the API server (6443, through KubePrism), never to etcd. Readers of the diagram "
@@ -153,8 +156,7 @@ def check_etcd_over_slow_link(topology: Topology) -> Iterator[Finding]:
         heartbeat_ms = math.ceil(1000 * max(group.heartbeat, round_trip))
         election_ms = math.ceil(1000 * max(group.election, 10 * round_trip))
         edit = set_fields(group, heartbeat=heartbeat_ms / 1000, election=election_ms / 1000)
-        yield Finding(
-            "etcd-over-slow-link",
+        yield report(
             "error" if election_too_short else "warning",
             (group.name, link.name),
             f"{group.name} replicates over {link.name} with a round trip of {humanize_duration(round_trip)} "
@@ -177,9 +179,7 @@ def check_etcd_voter_on_worker(topology: Topology) -> Iterator[Finding]:
     for group in find_etcd_groups(topology):
         workers = [v for v in group.voters if v in topology and topology.machine(v).role == "worker"]
         if workers:
-            yield Finding(
-                "etcd-voter-on-worker",
-                "error",
+            yield report_error(
                 (group.name, *workers),
                 f"workers are listed as {group.name} voters: {join_names(workers)}",
                 "Talos runs etcd only on control-plane nodes, so these voters never start or help form a quorum.",
@@ -195,9 +195,7 @@ def check_even_voters(topology: Topology) -> Iterator[Finding]:
         count = len(group.voters)
         if count and count % 2 == 0:
             odd_counts = [odd for odd in (count + 1, count - 1) if 3 <= odd <= MAX_VOTERS] or [5]
-            yield Finding(
-                "even-voters",
-                "warning",
+            yield report_warning(
                 (group.name, *group.voters),
                 f"{group.name} has {count} voters and tolerates losing {group.tolerance}, the same as with {count - 1}",
                 f"{count} voters need {group.quorum} for quorum. The extra voter adds a point of failure, and an even "
@@ -218,7 +216,7 @@ def check_even_voters(topology: Topology) -> Iterator[Finding]:
 def check_quorum_in_one_site(topology: Topology) -> Iterator[Finding]:
     """Flag multi-site Raft groups that lose quorum when a single site fails."""
     for group in topology.raft_groups:
-        voters = [topology.machine(name) for name in group.voters if name in topology]
+        voters = list_voters(topology, group)
         sites = Counter(machine.site for machine in voters)
         places = Counter(machine.place for machine in voters)
         # Using one site is a deliberate choice, and quorum-in-one-zone reports dependence on one zone.
@@ -227,14 +225,13 @@ def check_quorum_in_one_site(topology: Topology) -> Iterator[Finding]:
         critical_sites = sorted(site for site, count in sites.items() if count > group.tolerance)
         if not critical_sites:
             continue
+        critical_voters = [machine for machine in voters if machine.site in critical_sites]
         sites_by_size = sorted(sites.items(), key=lambda item: (-item[1], item[0]))
         (largest_site, largest_count), *other_sites = sites_by_size
         spread = join_names(
             [f"{largest_count} are in {largest_site}", *(f"{count} in {site}" for site, count in other_sites)]
         )
-        yield Finding(
-            "quorum-in-one-site",
-            "warning",
+        yield report_warning(
             (group.name, *critical_sites),
             f"of the {len(voters)} voters of {group.name}, {spread}: losing {' or '.join(critical_sites)} loses quorum",
             "With two sites, quorum always depends on at least one of them. Voters in the other site add write latency "
@@ -242,14 +239,7 @@ def check_quorum_in_one_site(topology: Topology) -> Iterator[Finding]:
             f"raft-groups {group.name}: voters {join_names(group.voters)}, quorum {group.quorum}",
             "Move voters to a third site so that no site has a majority, or keep all voters in one site's zones and "
             "store snapshots in the other.",
-        ).downgrade_if_assumed(
-            *(
-                field
-                for machine in voters
-                if machine.site in critical_sites
-                for field in list_location_fields(topology, machine)
-            )
-        )
+        ).downgrade_if_assumed(*list_location_fields(topology, *critical_voters))
 
 
 @review_rule(
@@ -260,26 +250,18 @@ def check_quorum_in_one_zone(topology: Topology) -> Iterator[Finding]:
     for group in topology.raft_groups:
         if len(group.voters) < 3:
             continue  # The rules single-voter and even-voters report these.
-        voters = [topology.machine(name) for name in group.voters if name in topology]
+        voters = list_voters(topology, group)
         places = Counter(machine.place for machine in voters)
         for place, count in sorted(places.items()):
             if len(group.voters) - count < group.quorum:
-                yield Finding(
-                    "quorum-in-one-zone",
-                    "warning",
+                local_voters = [machine for machine in voters if machine.place == place]
+                yield report_warning(
                     (group.name, place),
                     f"{place} hosts {count} of the {len(group.voters)} voters of {group.name}: losing it loses quorum",
                     "A power, cooling or network failure in this one location stops the whole Raft group.",
                     f"raft-groups {group.name}: {count} voters in {place}, quorum {group.quorum}",
                     "Spread the voters across three zones or three nearby sites.",
-                ).downgrade_if_assumed(
-                    *(
-                        field
-                        for machine in voters
-                        if machine.place == place
-                        for field in list_location_fields(topology, machine)
-                    )
-                )
+                ).downgrade_if_assumed(*list_location_fields(topology, *local_voters))
 
 
 @review_rule("shared-fate-vault-etcd", sources=["https://etcd.io/docs/v3.6/op-guide/hardware/"])
@@ -293,9 +275,7 @@ def check_shared_fate_vault_etcd(topology: Topology) -> Iterator[Finding]:
             shares_quorum = len(shared_voters) >= vault.quorum and len(shared_voters) >= etcd.quorum
             machines = [topology.machine(v) for v in shared_voters if v in topology]
             single_disk = [m.name for m in machines if len(m.disks) == 1 and is_specified(m, "disks")]
-            yield Finding(
-                "shared-fate-vault-etcd",
-                "warning",
+            yield report_warning(
                 (etcd.name, vault.name, *shared_voters),
                 f"{vault.name} and {etcd.name} share {len(shared_voters)} machines, {join_names(shared_voters)}"
                 + (", so they lose quorum together" if shares_quorum else ""),
@@ -314,9 +294,7 @@ def check_single_voter(topology: Topology) -> Iterator[Finding]:
     for group in topology.raft_groups:
         if len(group.voters) == 1:
             machine = next((m for m in topology.machines if m.name == group.voters[0]), None)
-            finding = Finding(
-                "single-voter",
-                "error",
+            finding = report_error(
                 (group.name, *group.voters),
                 f"{group.name} has only one voter, {group.voters[0]}, a single point of failure",
                 "Without a replica, every reboot is an outage and a disk failure loses the data.",
@@ -333,9 +311,7 @@ def check_too_many_voters(topology: Topology) -> Iterator[Finding]:
     for group in topology.raft_groups:
         if len(group.voters) <= MAX_VOTERS:
             continue
-        yield Finding(
-            "too-many-voters",
-            "warning",
+        yield report_warning(
             (group.name,),
             f"{group.name} has {len(group.voters)} voters; each write waits for {group.quorum} of them",
             "More voters mean more replication traffic and slower writes. The etcd FAQ recommends at most seven; five "
@@ -350,15 +326,49 @@ def check_too_many_voters(topology: Topology) -> Iterator[Finding]:
 def check_quorum_on_one_host(topology: Topology) -> Iterator[Finding]:
     """Flag Raft groups that lose quorum because several voters share a node or hypervisor."""
     for group in topology.raft_groups:
-        voters = [topology.machine(name) for name in group.voters if name in topology]
+        voters = list_voters(topology, group)
         for host, count in sorted(Counter(machine.host or machine.name for machine in voters).items()):
             if count > max(1, group.tolerance):
-                yield Finding(
-                    "quorum-on-one-host",
-                    "warning",
+                yield report_warning(
                     (group.name, host),
                     f"{host} runs {count} of the {len(group.voters)} voters of {group.name}: losing it loses quorum",
                     "One reboot or hardware failure stops the whole Raft group.",
                     f"raft-groups {group.name}: {count} voters on {host}, quorum {group.quorum}",
                     "Run each voter on its own physical machine; for pods, use required anti-affinity.",
                 ).downgrade_if_assumed((group, "voters"), *((machine, "host") for machine in voters))
+
+
+def describe_replacement_risk(topology: Topology, group: RaftGroup, members: Sequence[str]) -> str:
+    """Return the yearly chance of losing quorum, taking each failure of one of the `members` as a replacement."""
+    reliabilities = [topology.machine(name).reliability for name in group.voters if name in members]
+    if len(reliabilities) <= group.tolerance:
+        return "These replacements alone cannot lose quorum, but each uses up a spare vote until an operator acts."
+    rates = [reliability.rate for reliability in reliabilities if reliability]
+    if len(rates) < len(reliabilities):
+        return "The chance of losing quorum is unknown: set `fails` on the voters."
+    unattended = _compute_at_least(group.tolerance + 1, rates, _YEAR_S)
+    # A replacement is fatal if enough others preceded it by less than a day.
+    fatal_rate = sum(
+        rate * _compute_at_least(group.tolerance, [*rates[:i], *rates[i + 1 :]], _DAY_S)
+        for i, rate in enumerate(rates)
+    )
+    return (
+        f"At {sum(rates) * _YEAR_S:.3g} instance failures a year, the chance of losing quorum within a year is "
+        f"{_format_percent(unattended)} if nobody replaces dead members, and "
+        f"{_format_percent(-math.expm1(-fatal_rate * _YEAR_S))} if that takes a day."
+        + (" Simulate `asg-replaces-master` to see two replacements." if len(rates) > 1 else "")
+    )
+
+
+def _format_percent(probability: float) -> str:
+    return f"{probability:.0%}" if probability >= 0.1 else f"{100 * probability:.2g}%"
+
+
+def _compute_at_least(count: int, rates: Sequence[float], seconds: float) -> float:
+    """Return the probability that at least `count` machines fail within a period."""
+    exactly = [1.0]
+    for rate in rates:
+        p_fails = -math.expm1(-rate * seconds)
+        pairs = zip([*exactly, 0.0], [0.0, *exactly], strict=True)
+        exactly = [same * (1 - p_fails) + one_fewer * p_fails for same, one_fewer in pairs]
+    return sum(exactly[count:])

@@ -8,7 +8,7 @@ from meshlab.base.units import humanize_bandwidth
 from meshlab.model.components import is_specified
 from meshlab.model.health.loads import Load, list_loads, list_slow_uplinks
 from meshlab.model.topology import Topology
-from meshlab.review.interface import Finding, join_names, review_rule
+from meshlab.review.interface import Finding, join_names, report_warning, review_rule
 
 _SOURCES = [
     "https://docs.anza.xyz/operations/requirements",
@@ -41,9 +41,7 @@ def check_tables_readable(topology: Topology) -> Iterator[Finding]:
     try:
         list_loads(topology, {})
     except InputError as error:
-        yield Finding(
-            "requirements-unreadable",
-            "warning",
+        yield report_warning(
             tuple(site.name for site in topology.sites),
             "the speed of disks and uplinks cannot be checked, because a table cannot be read",
             "The tables state what each workload needs.",
@@ -58,9 +56,7 @@ def check_disk_too_slow(topology: Topology) -> Iterator[Finding]:
     """Flag disks with fewer IOPS or less throughput than the minimum of their workloads."""
     for load in _read_loads(topology):
         if load.disk and load.is_short:
-            finding = Finding(
-                "disk-too-slow",
-                "warning",
+            finding = report_warning(
                 (load.subject, *(name for name in load.users if name in topology)),
                 load.describe(),
                 "Writes queue up. A chain node falls behind and never catches up, so its replica counts as down.",
@@ -81,9 +77,7 @@ def _check_internal_networks(topology: Topology, loads: list[Load]) -> Iterator[
         load = max(interfaces, key=lambda load: load.needed)
         if 0 < link.bandwidth < load.needed:
             needed = load.format_amount(load.needed)
-            finding = Finding(
-                "network-too-slow",
-                "warning",
+            finding = report_warning(
                 (link.name, load.subject),
                 f"{load.subject} needs {needed}, but the internal network of {site.name} gives"
                 f" {humanize_bandwidth(link.bandwidth)}",
@@ -101,9 +95,7 @@ def check_network_too_slow(topology: Topology) -> Iterator[Finding]:
     yield from _check_internal_networks(topology, loads)
     for load in loads:
         if load.quantity == "network" and load.is_short:
-            finding = Finding(
-                "network-too-slow",
-                "warning",
+            finding = report_warning(
                 (load.subject, *load.users),
                 load.describe(),
                 "Packets are dropped. A chain node falls behind and never catches up, so its replica counts as down.",
@@ -123,9 +115,7 @@ def check_uplink_too_slow(topology: Topology) -> Iterator[Finding]:
             continue
         names = [link.name for link in slow]
         rates = join_names([f"{link.name} ({humanize_bandwidth(link.bandwidth)})" for link in slow])
-        finding = Finding(
-            "uplink-too-slow",
-            "warning",
+        finding = report_warning(
             (load.subject, *names, *load.users),
             f"{rates} cannot carry the {load.format_amount(load.needed)} of {join_names(load.users)} "
             f"in {load.subject}",

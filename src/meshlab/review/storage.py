@@ -8,8 +8,17 @@ from meshlab.model.hardware.disks import find_data_disks, list_disk_loads
 from meshlab.model.profiles import PROFILES
 from meshlab.model.topology import Topology
 from meshlab.review.edits import set_fields
-from meshlab.review.interface import Finding, Severity, is_specified, join_names, review_rule
-from meshlab.review.raft_groups import find_etcd_groups
+from meshlab.review.interface import (
+    Finding,
+    Severity,
+    is_specified,
+    join_names,
+    report,
+    report_info,
+    report_warning,
+    review_rule,
+)
+from meshlab.review.raft_groups import find_etcd_groups, list_etcd_voters, list_voters
 
 ETCD_IOPS = 500
 """Sequential IOPS that the etcd documentation recommends for a heavily loaded cluster."""
@@ -37,9 +46,7 @@ def check_disk_endurance_unknown(topology: Topology) -> Iterator[Finding]:
                 chains.append(workload.name)
                 unrated[name] = join_names(disks) or "are assumed"
     if unrated:
-        yield Finding(
-            "disk-endurance-unknown",
-            "warning",
+        yield report_warning(
             (*dict.fromkeys(chains), *unrated),
             f"disk write endurance is not specified for {join_names(list(unrated))}, where chains write continuously",
             "A busy blockchain node writes terabytes per day, wearing out a read-optimised SSD in 1-2 years.",
@@ -66,8 +73,7 @@ def check_disk_too_small(topology: Topology) -> Iterator[Finding]:
             if not load.size or required_bytes <= 0.85 * load.size:
                 continue
             is_one_of_several = len(find_data_disks(machine)) > 1 and load.size == load.disk.size
-            yield Finding(
-                "disk-too-small",
+            yield report(
                 "error" if required_bytes > load.size else "warning",
                 (machine.name, *names),
                 f"the volumes of {join_names(names)} need {humanize_size(required_bytes, load.size)} "
@@ -92,8 +98,7 @@ def check_volume_size_unstated(topology: Topology) -> Iterator[Finding]:
         if workload.storage and is_specified(workload, "storage"):
             continue
         assumption_note = f"; {humanize_bytes(workload.storage)} was assumed" if workload.storage else ""
-        yield Finding(
-            "volume-size-unstated",
+        yield report(
             "info" if assumption_note else "warning",
             (workload.name,),
             f"the data volume of {workload.name} has no stated size{assumption_note}",
@@ -107,9 +112,7 @@ def check_volume_size_unstated(topology: Topology) -> Iterator[Finding]:
     if unsized_instances := tuple(
         instance.name for instance in instances if not any(disk.system for disk in instance.disks)
     ):
-        yield Finding(
-            "volume-size-unstated",
-            "info",
+        yield report_info(
             unsized_instances,
             f"no root volume size is stated for {join_truncated(unsized_instances)}",
             "A bring-up on AWS needs the size, and cost estimates omit these volumes.",
@@ -131,35 +134,26 @@ def check_etcd_disk_iops(topology: Topology) -> Iterator[Finding]:
     vault_voters = {
         name for group in topology.raft_groups if group.engine == "hashicorp" for name in group.voters
     }
-    for group in find_etcd_groups(topology):
-        for voter in (name for name in group.voters if name in topology):
-            machine = topology.machine(voter)
-            disk = next((disk for disk in machine.disks if disk.system or len(machine.disks) == 1), None)
-            shared_with_vault = voter in vault_voters and len(machine.disks) == 1
-            required_iops = VAULT_IOPS + ETCD_IOPS if shared_with_vault else ETCD_IOPS
-            if (
-                disk is None
-                or not disk.iops
-                or disk.iops >= required_iops
-                or not is_specified(machine, "disks")
-            ):
-                continue
-            yield Finding(
-                "etcd-disk-too-few-iops",
-                "warning",
-                (group.name, voter),
-                f"{disk.name} on {voter} is limited to {disk.iops:,} IOPS; "
-                + (
-                    f"etcd and Vault together need {required_iops:,}"
-                    if shared_with_vault
-                    else f"etcd under load needs {required_iops:,}"
-                ),
-                "Cloud volumes throttle excess I/O, which delays Raft heartbeats and triggers leader "
-                "elections under load.",
-                f"machines {voter}: disks {disk.name}: iops {disk.iops}",
-                f"Provision {max(required_iops, 3000):,} IOPS (gp3 includes 3,000)"
-                + (", or give Vault its own disk." if shared_with_vault else "."),
-            )
+    for group, machine in list_etcd_voters(topology):
+        disk = next((disk for disk in machine.disks if disk.system or len(machine.disks) == 1), None)
+        shared_with_vault = machine.name in vault_voters and len(machine.disks) == 1
+        required_iops = VAULT_IOPS + ETCD_IOPS if shared_with_vault else ETCD_IOPS
+        if disk is None or not 0 < disk.iops < required_iops or not is_specified(machine, "disks"):
+            continue
+        yield report_warning(
+            (group.name, machine.name),
+            f"{disk.name} on {machine.name} is limited to {disk.iops:,} IOPS; "
+            + (
+                f"etcd and Vault together need {required_iops:,}"
+                if shared_with_vault
+                else f"etcd under load needs {required_iops:,}"
+            ),
+            "Cloud volumes throttle excess I/O, which delays Raft heartbeats and triggers leader "
+            "elections under load.",
+            f"machines {machine.name}: disks {disk.name}: iops {disk.iops}",
+            f"Provision {max(required_iops, 3000):,} IOPS (gp3 includes 3,000)"
+            + (", or give Vault its own disk." if shared_with_vault else "."),
+        )
 
 
 @review_rule(
@@ -170,22 +164,18 @@ def check_etcd_disk_iops(topology: Topology) -> Iterator[Finding]:
 )
 def check_etcd_disk_too_slow(topology: Topology) -> Iterator[Finding]:
     """Flag etcd disks whose p99 fsync latency exceeds the recommended 10 ms."""
-    for group in find_etcd_groups(topology):
-        for voter in (v for v in group.voters if v in topology):
-            machine = topology.machine(voter)
-            p99_s = machine.fsync.quantile(0.99)
-            if p99_s > 0.010:
-                yield Finding(
-                    "etcd-disk-too-slow",
-                    "warning",
-                    (group.name, voter),
-                    f"fsync on {voter} takes {p99_s * 1000:.3g} ms (p99); etcd needs under 10 ms",
-                    "Every etcd write waits for fsync on a majority of members; slow disks delay "
-                    "heartbeats and cause elections.",
-                    f"machines {voter}: system disk fsync",
-                    "Use io2, or gp3 with more IOPS, or a local NVMe for the system disk. "
-                    "Then set the disk's `fsync` to its measured latency, or remove `fsync` to use the default.",
-                ).downgrade_if_assumed((machine, "disks"))
+    for group, machine in list_etcd_voters(topology):
+        p99_s = machine.fsync.quantile(0.99)
+        if p99_s > 0.010:
+            yield report_warning(
+                (group.name, machine.name),
+                f"fsync on {machine.name} takes {p99_s * 1000:.3g} ms (p99); etcd needs under 10 ms",
+                "Every etcd write waits for fsync on a majority of members; slow disks delay "
+                "heartbeats and cause elections.",
+                f"machines {machine.name}: system disk fsync",
+                "Use io2, or gp3 with more IOPS, or a local NVMe for the system disk. "
+                "Then set the disk's `fsync` to its measured latency, or remove `fsync` to use the default.",
+            ).downgrade_if_assumed((machine, "disks"))
 
 
 @review_rule(
@@ -201,28 +191,21 @@ def check_etcd_quota(topology: Topology) -> Iterator[Finding]:
     for group in find_etcd_groups(topology):
         if not group.quota:
             continue
-        machines = [topology.machine(name) for name in group.voters if name in topology]
+        machines = list_voters(topology, group)
         undersized_machines = [
             m.name for m in machines if m.disks and group.quota > max(disk.size for disk in m.disks)
         ]
         defrag_time = f"{group.quota / GIB * DEFRAG_S_PER_GIB:.0f} s"
+        subject = f"the {group.name} quota of {humanize_bytes(group.quota)}"
         severity: Severity
         if undersized_machines:
-            severity = "error"
-            message = f"the {group.name} quota of {humanize_bytes(group.quota)} exceeds the disk size"
+            severity, message = "error", f"{subject} exceeds the disk size"
         elif group.quota > MAX_ETCD_QUOTA_BYTES:
             severity = "warning"
-            message = (
-                f"the {group.name} quota of {humanize_bytes(group.quota)} "
-                f"exceeds the recommended {humanize_bytes(MAX_ETCD_QUOTA_BYTES)}"
-            )
+            message = f"{subject} exceeds the recommended {humanize_bytes(MAX_ETCD_QUOTA_BYTES)}"
         else:
-            severity = "info"
-            message = (
-                f"checked: the {group.name} quota of {humanize_bytes(group.quota)} is within etcd's limits"
-            )
-        yield Finding(
-            "etcd-quota",
+            severity, message = "info", f"checked: {subject} is within etcd's limits"
+        yield report(
             severity,
             (group.name, *undersized_machines),
             message,
@@ -245,24 +228,21 @@ def check_etcd_shared_disk(topology: Topology) -> Iterator[Finding]:
     """Flag workloads that write to etcd's disk and so delay its fsync calls."""
     writers = [(w.name, w.machines) for w in topology.workloads if w.is_blockchain and w.volume == "local"]
     writers += [(a.name, a.machines) for a in topology.applications if a.local_storage()]
-    for group in find_etcd_groups(topology):
-        for voter in (name for name in group.voters if name in topology):
-            machine = topology.machine(voter)
-            colocated_writers = [name for name, machines in writers if voter in machines]
-            if not colocated_writers or len(machine.disks) != 1 or not is_specified(machine, "disks"):
-                continue
-            # A plan gives an EC2 instance only one volume.
-            is_ec2 = any(site.name == machine.site and site.place == "aws-region" for site in topology.sites)
-            destination = "a worker" if is_ec2 else "a separate disk or a worker"
-            yield Finding(
-                "etcd-shares-its-disk",
-                "warning",
-                (group.name, voter, *colocated_writers),
-                f"etcd shares disk {machine.disks[0].name} on {voter} with {join_names(colocated_writers)}",
-                "Other writes delay etcd's fsync, causing late heartbeats and elections. A full disk stops etcd.",
-                f"machines {voter}: one disk, {machine.disks[0].name}; raft-groups {group.name}: voter {voter}",
-                f"Move these workloads to {destination}, so that no pod writes to etcd's disk.",
-            )
+    for group, machine in list_etcd_voters(topology):
+        colocated_writers = [name for name, machines in writers if machine.name in machines]
+        if not colocated_writers or len(machine.disks) != 1 or not is_specified(machine, "disks"):
+            continue
+        # A plan gives an EC2 instance only one volume.
+        is_ec2 = any(site.name == machine.site and site.place == "aws-region" for site in topology.sites)
+        destination = "a worker" if is_ec2 else "a separate disk or a worker"
+        yield report_warning(
+            (group.name, machine.name, *colocated_writers),
+            f"etcd shares disk {machine.disks[0].name} on {machine.name} with {join_names(colocated_writers)}",
+            "Other writes delay etcd's fsync, causing late heartbeats and elections. A full disk stops etcd.",
+            f"machines {machine.name}: one disk, {machine.disks[0].name}; "
+            f"raft-groups {group.name}: voter {machine.name}",
+            f"Move these workloads to {destination}, so that no pod writes to etcd's disk.",
+        )
 
 
 @review_rule(
@@ -277,15 +257,9 @@ def check_grace_period(topology: Topology) -> Iterator[Finding]:
     """Flag termination grace periods that are too short for a workload to flush its database."""
     for workload in topology.workloads:
         shutdown_s = PROFILES[workload.role].shutdown
-        if (
-            not workload.grace_period
-            or workload.grace_period >= shutdown_s
-            or not is_specified(workload, "grace-period")
-        ):
+        if not 0 < workload.grace_period < shutdown_s or not is_specified(workload, "grace-period"):
             continue
-        yield Finding(
-            "grace-too-short",
-            "warning",
+        yield report_warning(
             (workload.name,),
             f"{workload.name} has a termination grace period of "
             f"{humanize_duration(workload.grace_period)}, but may need "
@@ -319,9 +293,7 @@ def check_single_replica_local_disk(topology: Topology) -> Iterator[Finding]:
             if workload.is_blockchain
             else "be restored from a backup"
         )
-        yield Finding(
-            "single-replica-local-disk",
-            "warning",
+        yield report_warning(
             (workload.name, *workload.machines),
             f"{workload.name} has one replica on a local disk, so it is down whenever {machine} is down",
             "A pod with a local volume cannot be rescheduled, so it waits for its node's repair. After a disk failure "

@@ -14,7 +14,7 @@ from meshlab.review.compatibility import (
     format_version,
     parse_version,
 )
-from meshlab.review.interface import Finding, review_rule
+from meshlab.review.interface import Finding, report, review_rule
 
 UNTESTED_RISK = "untested-version"
 PLATFORM_SOFTWARE = ("talos", "kubernetes", "omni")
@@ -94,8 +94,7 @@ def check_untested_versions(topology: Topology) -> Iterator[Finding]:
         else:
             components = tuple(machine.name for machine in topology.machines)
         # An old version is no fault of a design that is only analysed, and a warning could be accepted.
-        yield Finding(
-            UNTESTED_RISK,
+        yield report(
             "warning" if item.is_newer else "info",
             components,
             item.message,

@@ -6,7 +6,16 @@ from meshlab.base.units import humanize_duration
 from meshlab.model.components import Machine, Workload
 from meshlab.model.topology import Topology
 from meshlab.review.edits import Edit, set_fields
-from meshlab.review.interface import Finding, is_specified, join_names, review_rule
+from meshlab.review.interface import (
+    Finding,
+    is_specified,
+    join_names,
+    report_error,
+    report_info,
+    report_warning,
+    review_rule,
+)
+from meshlab.review.raft_groups import list_voters
 
 LIVENESS_QUERY = (
     "standbyok=true&perfstandbyok=true&sealedcode=204&uninitcode=204"
@@ -29,15 +38,13 @@ server answers 530 (hashicorp/vault pull request 28991). Unknown parameters are 
 def check_autopilot_removes_too_soon(topology: Topology) -> Iterator[Finding]:
     """Flag dead-server cleanup that removes a voter before it can reboot or be repaired."""
     for group in topology.raft_groups:
-        voters = [topology.machine(name) for name in group.voters if name in topology]
+        voters = list_voters(topology, group)
         if not group.dead_server_after or not voters or not is_specified(group, "dead-server-after"):
             continue
         downtime_s, slowest = max((_estimate_downtime_s(machine), machine.name) for machine in voters)
         if group.dead_server_after >= downtime_s:
             continue
-        yield Finding(
-            "autopilot-removes-too-soon",
-            "warning",
+        yield report_warning(
             (group.name, slowest),
             f"{group.name} removes voters unreachable for {humanize_duration(group.dead_server_after)}, "
             f"but {slowest} can take "
@@ -71,9 +78,7 @@ def check_kms_seal_placement(topology: Topology) -> Iterator[Finding]:
     """Flag an AWS KMS seal on machines to which meshlab cannot give AWS credentials."""
     for workload in (w for w in topology.workloads if w.role == "vault" and w.seal == "awskms"):
         if blocker := find_auto_unseal_obstacle(topology, workload):
-            yield Finding(
-                "kms-seal-outside-ec2",
-                "warning",
+            yield report_warning(
                 (workload.name,),
                 f"meshlab cannot deploy {workload.name} with the awskms seal outside EC2",
                 f"{blocker}. A server without AWS credentials exits at startup.",
@@ -110,9 +115,7 @@ def check_manual_unseal(topology: Topology) -> Iterator[Finding]:
             )
         seal_specified = is_specified(workload, "seal") and workload.seal != ""
         if seal_specified and workload.seal == "shamir":
-            yield Finding(
-                "shamir-seal-needs-people",
-                "warning",
+            yield report_warning(
                 (workload.name, *workload.machines),
                 f"Vault must be unsealed manually after every reboot of {join_names(workload.machines)}",
                 reason,
@@ -121,9 +124,7 @@ def check_manual_unseal(topology: Topology) -> Iterator[Finding]:
                 edit=edit,
             )
         elif not seal_specified:
-            yield Finding(
-                "shamir-seal-needs-people",
-                "warning",
+            yield report_warning(
                 (workload.name,),
                 f"the seal type of {workload.name} is not specified; Vault defaults to manual Shamir unsealing",
                 reason,
@@ -147,9 +148,7 @@ def check_single_audit_device(topology: Topology) -> Iterator[Finding]:
             continue
         (device,) = workload.audit_devices
         can_add_file = device == "file" and workload.audit_storage
-        yield Finding(
-            "vault-audit-device-alone",
-            "warning",
+        yield report_warning(
             (workload.name,),
             f"{workload.name} has only one audit device ({device}); Vault is down if it cannot write to that device",
             "Vault rejects requests that it cannot audit. A full disk or unreachable log server blocks all secrets.",
@@ -167,9 +166,7 @@ def check_snapshots(topology: Topology) -> Iterator[Finding]:
     if topology.backups:
         return
     for workload in (w for w in topology.workloads if w.role == "vault" and w.group and not w.snapshot_every):
-        yield Finding(
-            "vault-without-snapshots",
-            "warning",
+        yield report_warning(
             (workload.name,),
             f"the design states no snapshots of {workload.name}",
             "Raft replicates a deletion or a corrupt write to every server. Only a snapshot can undo it.",
@@ -189,9 +186,7 @@ def check_snapshots(topology: Topology) -> Iterator[Finding]:
 def check_vault_pods_unprotected(topology: Topology) -> Iterator[Finding]:
     """List the Vault pod settings that the spec cannot express and that common defaults get wrong."""
     for workload in (w for w in topology.workloads if w.role == "vault" and w.replicas > 1):
-        yield Finding(
-            "vault-pods-unprotected",
-            "info",
+        yield report_info(
             (workload.name,),
             f"when deploying {workload.name}, check its probes, disruption budget, anti-affinity and Service",
             "A liveness probe that fails while sealed restarts the pod before it can be unsealed. One that fails "
@@ -220,9 +215,7 @@ def check_vault_voter_placement(topology: Topology) -> Iterator[Finding]:
         )
         if not pods or is_assumed or set(machines) == set(group.voters):
             continue
-        yield Finding(
-            "vault-voters-elsewhere",
-            "error",
+        yield report_error(
             (group.name, *(workload.name for workload in pods), *sorted(set(machines) ^ set(group.voters))),
             f"{group.name} lists voters on {join_names(sorted(group.voters))}, "
             f"but its pods run on {join_names(machines)}",

@@ -13,12 +13,22 @@ from meshlab.model.topology import Topology
 from meshlab.review.compatibility import (
     find_compatibility_range,
     format_version,
+    list_compatibility_ranges,
     load_compatibility_ranges,
     parse_image,
     parse_version,
 )
 from meshlab.review.edits import set_fields, set_settings
-from meshlab.review.interface import Finding, is_specified, join_names, review_rule
+from meshlab.review.interface import (
+    Finding,
+    is_specified,
+    join_names,
+    report,
+    report_error,
+    report_info,
+    report_warning,
+    review_rule,
+)
 from meshlab.review.raft_groups import find_etcd_groups
 
 OMNI_DIRECT_ACCESS_VERSION = (1, 7)
@@ -168,9 +178,7 @@ def check_image_not_published(topology: Topology) -> Iterator[Finding]:
         row = find_compatibility_range("image", repository, topology)
         if row is None or not version or row.includes(version) or not is_specified(workload, "image"):
             continue
-        yield Finding(
-            "image-not-published",
-            "error",
+        yield report_error(
             (workload.name,),
             f"{workload.name} uses {workload.image}, "
             f"but {repository} has no images after {format_version(row.highest)}",
@@ -202,9 +210,7 @@ def check_etcd_too_old(topology: Topology) -> Iterator[Finding]:
     row = max(rows, key=lambda row: row.lowest)
     required_by = f"Talos {format_version(row.version)}" if row.subject == "talos" else "Kubernetes"
     for group in find_etcd_groups(topology):
-        yield Finding(
-            "etcd-too-old",
-            "warning",
+        yield report_warning(
             (group.name,),
             f"etcd {topology.versions.etcd} is older than {format_version(row.lowest)}, the minimum for {required_by}",
             "Older etcd releases lack features that Talos and the API server need; some lose or corrupt data.",
@@ -227,19 +233,13 @@ def check_kubernetes_talos_mismatch(topology: Topology) -> Iterator[Finding]:
     versions = topology.versions
     talos = parse_version(versions.talos)[:2]
     kubernetes = parse_version(versions.kubernetes)[:2]
-    rows = {
-        row.version: row
-        for row in load_compatibility_ranges(topology)
-        if (row.subject, row.dependency) == ("talos", "kubernetes")
-    }
+    rows = {row.version: row for row in list_compatibility_ranges("talos", "kubernetes", topology)}
     machines = tuple(machine.name for machine in topology.machines)
     reason = "Talos checks the Kubernetes version before starting or upgrading it, and supports only tested releases."
     evidence = f"versions: talos {versions.talos}, kubernetes {versions.kubernetes}; "
     row = rows.get(talos)
     if row is None:
-        yield Finding(
-            "kubernetes-talos-mismatch",
-            "info",
+        yield report_info(
             machines,
             f"meshlab has no Kubernetes compatibility data for Talos {versions.talos}",
             reason,
@@ -265,8 +265,7 @@ def check_kubernetes_talos_mismatch(topology: Topology) -> Iterator[Finding]:
         fix += f", or Talos {' or '.join(compatible_versions)}." if compatible_versions else "."
         if talos < managed.lowest:
             fix += f" `meshlab plan` needs Talos {format_version(managed.lowest)} or later."
-        yield Finding(
-            "kubernetes-talos-mismatch",
+        yield report(
             "info" if is_assumed else "error",
             machines,
             f"Talos {versions.talos} does not support Kubernetes {versions.kubernetes}, "
@@ -292,9 +291,7 @@ def check_omni_worker_access(topology: Topology) -> Iterator[Finding]:
     parsed_version = parse_version(version)
     if omni is None or not parsed_version or parsed_version >= OMNI_DIRECT_ACCESS_VERSION:
         return
-    yield Finding(
-        "omni-asks-through-masters",
-        "warning",
+    yield report_warning(
         (omni.name,),
         f"Omni {version} proxies through control-plane nodes in turn; if one is down, healthy nodes appear down",
         "Requests through the failed node time out, so operations that need the healthy nodes are refused.",
@@ -309,13 +306,10 @@ def check_omni_worker_access(topology: Topology) -> Iterator[Finding]:
 def check_talos_security_fixes(topology: Topology) -> Iterator[Finding]:
     """Flag a patch release of Talos that predates a known security fix of its minor version."""
     version = parse_version(topology.versions.talos)
-    for row in load_compatibility_ranges(topology):
-        is_for_minor = (row.subject, row.dependency, row.version) == ("security", "talos", version[:2])
-        if is_for_minor and not row.includes(version):
+    for row in list_compatibility_ranges("security", "talos", topology):
+        if row.version == version[:2] and not row.includes(version):
             fixed = format_version(row.lowest)
-            yield Finding(
-                "talos-lacks-security-fixes",
-                "warning",
+            yield report_warning(
                 tuple(machine.name for machine in topology.machines),
                 f"Talos {format_version(version)} lacks the security fixes of {fixed}",
                 why="The fixes are public, so an attacker can find what they close.",
@@ -335,9 +329,7 @@ def check_firewall_blocks_omni_tunnel(topology: Topology) -> Iterator[Finding]:
         return
     firewalls = EffectiveFirewalls(topology)
     if names := tuple(machine.name for machine in topology.machines if firewalls.blocks_by_default(machine)):
-        yield Finding(
-            "firewall-blocks-omni-tunnel",
-            "warning",
+        yield report_warning(
             names,
             f"with Omni's gRPC tunnel, the firewall of Talos {format_version(version)} cuts off {join_names(names)}",
             why="That firewall does not trust the tunnel's interface, and Omni does not roll a first config back. The "
@@ -362,9 +354,7 @@ def check_raft_without_pre_vote(topology: Topology) -> Iterator[Finding]:
         reason = reason or _describe_outdated_vault(topology, group)
         if not reason or len(group.voters) < 2:
             continue
-        yield Finding(
-            "raft-without-pre-vote",
-            "warning",
+        yield report_warning(
             (group.name, *group.voters),
             f"{group.name} runs without Raft pre-vote: {reason}",
             "Without pre-vote, a partitioned member keeps raising its Raft term, and forces a "
@@ -380,13 +370,9 @@ def _describe_outdated_vault(topology: Topology, group: RaftGroup) -> str:
     """Describe a Vault image in the group that predates pre-vote, or return "" if there is none."""
     for workload in topology.workloads:
         name, version = parse_image(workload.image)
+        if workload.group != group.name or not version or not is_specified(workload, "image"):
+            continue
         row = find_compatibility_range("pre-vote", name, topology)
-        if (
-            workload.group == group.name
-            and row
-            and version
-            and not row.includes(version)
-            and is_specified(workload, "image")
-        ):
+        if row and not row.includes(version):
             return f"{workload.image} is older than {name} {format_version(row.lowest)}"
     return ""

@@ -11,7 +11,15 @@ from meshlab.model.health.serving import HealthyCluster
 from meshlab.model.network.reachability import describe_missing_path
 from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.topology import Topology
-from meshlab.review.interface import Finding, is_specified, join_names, review_rule
+from meshlab.review.interface import (
+    Finding,
+    is_specified,
+    join_names,
+    report,
+    report_error,
+    report_warning,
+    review_rule,
+)
 
 
 @review_rule(
@@ -30,9 +38,7 @@ def check_budget_allows_outage(topology: Topology) -> Iterator[Finding]:
         required_pods = max(group.min_ready, topology.pods_needed(workload))
         if budget and replicas - budget.count_allowed_evictions(replicas) < required_pods < replicas:
             owner = _find_budget_owner(group.members)
-            yield Finding(
-                "budget-allows-outage",
-                "warning",
+            yield report_warning(
                 (workload.name,),
                 f"the disruption budget of {workload.name} allows evicting "
                 f"{budget.count_allowed_evictions(replicas)} of {replicas} "
@@ -79,9 +85,7 @@ def check_budget_blocks_drain(topology: Topology) -> Iterator[Finding]:
         replicas = sum(len(member.bound) for member in members)
         running = sum(place(topology).running(member.name) for member in members)
         if running and not budget.count_allowed_evictions(replicas, running):
-            yield Finding(
-                "budget-blocks-drain",
-                "warning",
+            yield report_warning(
                 tuple(member.name for member in members),
                 f"the disruption budget of {workload.name} allows no eviction with {running} of {replicas} pods ready",
                 "Draining its nodes for an upgrade or reboot waits until it times out.",
@@ -100,9 +104,7 @@ def check_placement_violates_constraints(topology: Topology) -> Iterator[Finding
     from meshlab.model.scheduling.placement import CAUSES
 
     for workload, machines, cause in place(topology).violations():
-        yield Finding(
-            "placement-violates-constraints",
-            "warning",
+        yield report_warning(
             (workload, *machines),
             f"{workload} is placed on {'a node' if len(machines) == 1 else 'nodes'} {CAUSES[cause]}: "
             f"{join_names(machines)}",
@@ -136,9 +138,7 @@ def check_pods_pending_after_loss(topology: Topology) -> Iterator[Finding]:
         lost_domains = [loss.name for loss, _ in rows]
         workloads = sorted({entry.workload for _, pods in rows for entry in pods})
         other_domains = [name for name in lost_domains if name != worst_loss.name]
-        yield Finding(
-            "pods-pending-after-loss",
-            "warning",
+        yield report_warning(
             (*lost_domains, *workloads),
             f"losing {domain} {worst_loss.name} leaves pods Pending: {first_few(pending)}"
             + (f"; so does losing {first_few(other_domains)}" if other_domains else ""),
@@ -162,9 +162,7 @@ def check_pods_unschedulable(topology: Topology) -> Iterator[Finding]:
 
     for pending in place(topology).pending:
         workload = topology.workload(pending.workload)
-        yield Finding(
-            "pods-unschedulable",
-            "error",
+        yield report_error(
             (workload.name,),
             f"cannot schedule {pending}",
             "These pods stay Pending even when every node is up.",
@@ -200,9 +198,7 @@ def check_replicas_share_failure_domain(topology: Topology) -> Iterator[Finding]
                 available = len({getattr(machine, field) or machine.name for machine in nodes})
                 missing = math.ceil(len(pods) / spare_replicas) - available
                 addition = f"Add {format_count(missing, domain)} for these pods. " if missing > 0 else ""
-                yield Finding(
-                    "replicas-share-failure-domain",
-                    "warning",
+                yield report_warning(
                     (workload.name, shared),
                     f"{domain} {shared} runs {counts[shared]} of the {len(pods)} pods of {names}",
                     f"Losing that {domain} stops the workload until its pods return or are replaced.",
@@ -227,8 +223,7 @@ def check_tolerates_lost_node(topology: Topology) -> Iterator[Finding]:
         ):
             continue
         effect = "can be scheduled onto" if workload.evictable else "are never evicted from"
-        yield Finding(
-            "tolerates-lost-node",
+        yield report(
             "warning" if workload.replicas <= workload.min_ready else "info",
             (workload.name,),
             f"the pods of {workload.name} {effect} an unreachable node",
@@ -251,9 +246,7 @@ def check_webhook_blocks_recovery(topology: Topology) -> Iterator[Finding]:
         blocker = "it checks its own pods" if checks_itself else REASONS.get(find_failover_blocker(server))
         if server.name == group.name and len(nodes) == 1 and blocker:
             [node] = nodes
-            yield Finding(
-                "webhook-blocks-recovery",
-                "warning",
+            yield report_warning(
                 (server.name, node),
                 f"the fail-closed webhook {server.name} runs only on {node}, and is not replaced: {blocker}",
                 "While it is down, no pod that it checks can be created, so the other pods of that node stay down too.",
@@ -292,8 +285,7 @@ def _report_missing_path(
     grounds = [(end, "site") for end in ends] + [(end, "nat") for end in ends if all(m.nat for m in ends)]
     assumed = [f"{field} of {end.name}" for end, field in grounds if not is_specified(end, field)]
     target = "enough of its peers" if service == client else service
-    return Finding(
-        "dependency-unreachable",
+    return report(
         "warning" if assumed else "error",
         tuple(dict.fromkeys((client, service, *machines))),
         f"{client} on {join_names(machines)} has no network path to {target}"

@@ -116,4 +116,4 @@ def test_a_cluster_of_an_earlier_release_is_imported_without_protection(tmp_path
             del item["spec"]["template"]["spec"]["tolerations"]
             del item["spec"]["template"]["metadata"]["labels"]["meshlab/workload"]
     tron = import_objects(add_running_pods(design, objects), tmp_path).workload("tron")
-    assert (tron.machines, tron.budget, tron.evictable) == (("worker-3", "worker-6"), None, True)
+    assert (tron.machines, tron.disruption_budget, tron.evictable) == (("worker-3", "worker-6"), None, True)

@@ -1,12 +1,9 @@
 """The rules that tell whether each replica follows its chain, and whether a Service has enough that do."""
 
-import csv
 import json
 from collections.abc import Iterator, Sequence
-from functools import cache, partial
-from typing import Any, NamedTuple
+from functools import partial
 
-from meshlab.base.distribution import Distribution
 from meshlab.base.units import humanize_duration
 from meshlab.model.alerts.rules import (
     ABOUT_POD,
@@ -24,7 +21,7 @@ from meshlab.model.alerts.rules import (
 from meshlab.model.chains.recovery import find_slow_sync_parameter
 from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
 from meshlab.model.chains.states import get_finality_limit
-from meshlab.model.data_files import read_bundled_csv
+from meshlab.model.data_files import load_chain_parameters
 from meshlab.model.platform.chain_service import ChainService
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import ChainDeployment
@@ -33,11 +30,6 @@ from meshlab.model.topology import Topology
 
 _REBOOT_S = 300
 _SYNC_WINDOW_S = 300
-
-
-class _Parameter(NamedTuple):
-    median: float
-    high: float
 
 
 def has_metrics(replica: ChainReplica) -> bool:
@@ -81,20 +73,12 @@ def _list_recorded(topology: Topology, *workloads: str) -> list[str]:
     return [f"meshlab:replica_{series}{selector}" for series in ("info", "height", "synced", "has_synced")]
 
 
-@cache
-def _read_parameter(role: str, name: str) -> _Parameter:
-    """Return the median and the upper end of the range of a chain's bundled parameter."""
-    rows = csv.reader(read_bundled_csv("parameters.csv").splitlines())
-    _, distribution, _, _, high, *_ = next(row for row in rows if row[:1] == [f"{role}.{name}"])
-    kind, *numbers = distribution.split()
-    arguments: list[Any] = [kind, *map(float, numbers)]
-    return _Parameter(Distribution(*arguments).quantile(0.5), float(high))
-
-
 def get_turn_s(role: str) -> int:
     """Return how long a replica may be out for its turn in a rollout: a reboot, a slow restart and the catch-up."""
-    down_s = _REBOOT_S + _read_parameter(role, "warm-restart").high
-    speed = _read_parameter(role, "catch-up").median * CHAINS[role].block_interval  # relative to the chain's
+    parameters = load_chain_parameters(role)
+    down_s = _REBOOT_S + float(parameters[f"{role}.warm-restart"].high)
+    blocks_per_s = parameters[f"{role}.catch-up"].value.quantile(0.5)
+    speed = blocks_per_s * CHAINS[role].block_interval  # relative to the chain's
     return round(down_s * speed / (speed - 1) / MINUTE_S) * MINUTE_S
 
 
@@ -231,11 +215,11 @@ def _iter_replica_alerts(topology: Topology, first: ChainReplica) -> Iterator[Ru
     programs = _list_programs(first.deployment)
     # The margin of 5 % is for the jitter of scrapes.
     catches_up = f"(deriv({height}[2m]) > {1.05 / CHAINS[role].block_interval:.4g})"
-    turn_s = get_turn_s(role)
+    parameters = load_chain_parameters(role)
     yield build_alert(
         "MeshlabReplicaBehind",
         expr=f"{synced} == 0 and on (replica) {height} > 0 unless on (replica) {catches_up}",
-        for_s=_read_parameter(role, "warm-restart").median,
+        for_s=parameters[f"{role}.warm-restart"].value.quantile(0.5),
         summary="{{ $labels.replica }} on {{ $labels.node }} does not follow its chain",
         description=f"Its head is unverified or {limit_s} s old, or its finalized height stands still. It is"
         " not catching up.",
@@ -247,13 +231,13 @@ def _iter_replica_alerts(topology: Topology, first: ChainReplica) -> Iterator[Ru
     yield build_alert(
         "MeshlabTargetDown",
         expr=f"{has_synced if starts_late else info} unless on (replica) {answers}",
-        for_s=turn_s,
+        for_s=get_turn_s(role),
         summary="{{ $labels.replica }} on {{ $labels.node }} reports no metrics",
         description="Its pod is missing, one of its programs is down, or Prometheus cannot reach it.",
         command=ABOUT_POD,
     )
-    sync_parameter = find_slow_sync_parameter(first.workload).removeprefix(f"{role}.") or "resync"
-    first_sync_s = 3 * _read_parameter(role, sync_parameter).high
+    sync_parameter = find_slow_sync_parameter(first.workload) or f"{role}.resync"
+    first_sync_s = 3 * float(parameters[sync_parameter].high)
     yield build_alert(
         "MeshlabFirstSyncOverdue",
         expr=f"{info} unless on (replica) {has_synced} unless on (replica) {catches_up}",

@@ -9,18 +9,17 @@ measured by the user. Bundled sync times are those of a "usual" node: one on mai
 
 from __future__ import annotations
 
-import csv
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import cache
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from meshlab.base.distribution import Distribution
 from meshlab.base.errors import InputError
 from meshlab.base.units import humanize_bandwidth, humanize_duration
 from meshlab.model.components.workload import Workload
-from meshlab.model.data_files import read_bundled_csv
+from meshlab.model.data_files import load_chain_parameters
 from meshlab.model.inputs import ParameterValues
 from meshlab.model.network.internet import get_internet_routes
 from meshlab.model.platform.chain_data import get_network
@@ -202,14 +201,7 @@ def _get_bandwidth(topology: Topology, name: str) -> float:
 
 @cache
 def _load_bundled_parameters(role: str) -> Mapping[str, Distribution]:
-    parameters = {}
-    for row in csv.reader(read_bundled_csv("parameters.csv").splitlines()):
-        if row and row[0].startswith(f"{role}."):
-            name, distribution, _, _, _, source, *_ = row
-            kind, *numbers = distribution.split()
-            arguments: list[Any] = [kind, *map(float, numbers)]
-            parameters[name] = replace(Distribution(*arguments), source=source)
-    return parameters
+    return {name: parameter.value for name, parameter in load_chain_parameters(role).items()}
 
 
 def find_slow_sync_parameter(workload: Workload) -> str:

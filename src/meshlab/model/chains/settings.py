@@ -5,7 +5,7 @@ or Lighthouse.
 """
 
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from urllib.parse import unquote, urlsplit
@@ -13,11 +13,10 @@ from urllib.parse import unquote, urlsplit
 from meshlab.base.errors import MeshlabError
 from meshlab.base.messages.sanitize import join_names
 from meshlab.base.messages.suggestions import suggest_names
-from meshlab.model.chains.extra_ports import require_ordinary_ports
 from meshlab.model.components.workload import Workload
 from meshlab.model.image_names import identify_program, parse_image_version
 from meshlab.model.platform.chain_data import get_network, read_client_storage, read_settings
-from meshlab.model.platform.chain_service import list_extra_apis
+from meshlab.model.platform.chain_service import list_apis, list_extra_apis
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.client_plugins import list_plugin_failures
 from meshlab.model.profiles.clients import get_deployment, list_deployable_clients
@@ -37,6 +36,13 @@ from meshlab.model.profiles.options import Options, format_options, list_values,
 from meshlab.model.tables.loading import load_clients
 
 _OTHER_ARCHIVE_SUFFIXES = (".lz4", ".xz", ".bz2", ".zip", ".7z")
+
+_PRIVATE_OPTION_PATTERN = re.compile(
+    r"(?<!\S)\{?(-\S*?(?:admin|authrpc|engine|pprof|debug|metrics|jmx|jdwp)\S*?(?:port|addr|address))"
+    r"[= ](?:\S*:)?(\d+)\b",
+    re.IGNORECASE,
+)
+"""An option that moves an administrative server to a port, such as ``--pprof.port 7070``."""
 
 
 class UnsupportedChainSettings(MeshlabError):
@@ -278,3 +284,36 @@ def _require_supported_client(workload: Workload, deployment: ChainDeployment, m
             f"{workload.name}: {workload.role} nodes can only be provisioned in mode {join_names(modes, 'or')}, not"
             f" {mode}: set `mode: {deployment.mode}` on this blockchain workload in the spec"
         )
+
+
+def require_ordinary_ports(
+    workload: Workload, deployment: ChainDeployment, arguments: Mapping[str, Sequence[str]]
+) -> None:
+    """Raise `ValueError` if an extra port has the name or number of another. `arguments` are by container."""
+    if not workload.extra_ports:
+        return
+    names = {api.name for api in list_apis(workload.role)}
+    owners = dict(_list_taken_ports(workload.role, deployment, arguments))
+    for entry in workload.extra_ports:
+        if entry.name in names:
+            raise ValueError(f"the Service already has a port named {entry.name}: rename it in `extra-ports`")
+        if entry.port in owners:
+            raise ValueError(f"TCP {entry.port} is for {owners[entry.port]}: remove it from `extra-ports`")
+
+
+def _list_taken_ports(
+    role: str, deployment: ChainDeployment, arguments: Mapping[str, Sequence[str]]
+) -> Iterator[tuple[int, str]]:
+    for words in arguments.values():
+        for option, port in _PRIVATE_OPTION_PATTERN.findall(" ".join(words)):
+            yield int(port), f"{option}, which is never exposed"
+    for port, api_name in deployment.admin_ports.items():
+        yield port, f"{api_name}, which is never exposed"
+    for client in deployment.containers:
+        if client.metrics:
+            yield client.metrics.port, "metrics, which `monitoring` opens to Prometheus"
+    for protocol, first, last in deployment.peer_port_ranges:
+        if protocol == "TCP":
+            yield from ((port, "the chain's peers") for port in range(first, last + 1))
+    for api in list_apis(role):
+        yield api.port, f"the API {api.name}, which needs no entry"

@@ -320,18 +320,6 @@ class Workload(Component):
         return tuple(dict.fromkeys((*self.tolerations, *LOST_NODE_TAINTS)))
 
     @property
-    def budget(self) -> DisruptionBudget | None:
-        """The disruption budget that its own keys imply. It ignores a chain's Service and `min_ready`.
-
-        Use ``topology.platform.get_budget(workload)`` for the budget that is deployed and analysed.
-        """
-        stated, replicas = self.disruption_budget, len(self.machines)
-        if not self.is_designed_chain or (stated is None and replicas < 2):
-            return stated
-        minimum = stated.count_desired_pods(replicas) if stated else replicas - 1
-        return DisruptionBudget(min_available=minimum, evicts_unhealthy=True)
-
-    @property
     def evictable(self) -> bool:
         """Whether pods are evicted from an unreachable node, which happens after `eviction_delay`."""
         return not tolerates(self.pod_tolerations, "node.kubernetes.io/unreachable:NoExecute")

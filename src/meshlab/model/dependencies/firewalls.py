@@ -34,31 +34,19 @@ class Firewalls:
         self, source: Machine, target: Machine, protocol: str, port: int, *, translated: bool = False
     ) -> bool:
         """Return whether `source` may open a connection. With `translated`, each sees the other's public address."""
-        may_send = self._may_send(source, target, protocol, port, translated)
-        return may_send and self._may_receive(source, target, protocol, port, translated)
-
-    def _may_send(self, source: Machine, target: Machine, protocol: str, port: int, translated: bool) -> bool:
-        firewalls = self._by_machine.get(source.name, ())
+        senders = self._by_machine.get(source.name, ())
+        receivers = self._by_machine.get(target.name, ())
         # A firewall without egress rules lets everything out.
-        if not firewalls or any(not firewall.egress for firewall in firewalls):
-            return True
-        return any(
-            opens_port(rule, protocol, port) and self._matches(rule.destinations, target, translated)
-            for firewall in firewalls
-            for rule in firewall.egress
+        if senders and all(firewall.egress for firewall in senders):
+            outbound = (
+                rule for firewall in senders for rule in firewall.egress if opens_port(rule, protocol, port)
+            )
+            if not any(self._matches(rule.destinations, target, translated) for rule in outbound):
+                return False
+        inbound = (
+            rule for firewall in receivers for rule in firewall.rules if opens_port(rule, protocol, port)
         )
-
-    def _may_receive(
-        self, source: Machine, target: Machine, protocol: str, port: int, translated: bool
-    ) -> bool:
-        firewalls = self._by_machine.get(target.name, ())
-        if not firewalls:
-            return True
-        return any(
-            opens_port(rule, protocol, port) and self._matches(rule.sources, source, translated)
-            for firewall in firewalls
-            for rule in firewall.rules
-        )
+        return not receivers or any(self._matches(rule.sources, source, translated) for rule in inbound)
 
     def _matches(self, peers: tuple[str, ...], machine: Machine, translated: bool) -> bool:
         """Return whether any of some CIDRs or component names includes a machine."""

@@ -11,7 +11,6 @@ A "designed" chain is one that meshlab deploys, as opposed to one that was impor
 Get the Services from ``topology.platform.chain_services``, or one from ``topology.platform.get_service(workload)``.
 """
 
-import csv
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
@@ -20,7 +19,7 @@ from pathlib import Path
 
 from meshlab.model.components.workload import MAX_EXTRA_PORTS, Exposure, ExtraPort, Workload
 from meshlab.model.constraints import DisruptionBudget
-from meshlab.model.data_files import read_bundled_csv
+from meshlab.model.data_files import load_chain_parameters
 from meshlab.model.platform.chain_data import ChainData, describe_data
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import MAINNET, ApiPort
@@ -192,9 +191,8 @@ def get_max_head_age_s(role: str) -> int:
 
     A client's own sync status is not used, because an isolated node reports that it is synced.
     """
-    rows = csv.reader(read_bundled_csv("parameters.csv").splitlines())
-    value = next(row[1] for row in rows if row and row[0] == f"{role}.health-limit")  # as ``constant BLOCKS``
-    return round(float(value.removeprefix("constant")) * CHAINS[role].block_interval)
+    blocks = load_chain_parameters(role)[f"{role}.health-limit"].value.mean
+    return round(blocks * CHAINS[role].block_interval)
 
 
 def list_apis(role: str, extra_ports: Iterable[ExtraPort] = ()) -> list[ApiPort]:

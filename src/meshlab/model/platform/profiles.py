@@ -14,6 +14,7 @@ from meshlab.base.units import parse_with_unit
 from meshlab.model.components import Controller, Workload
 from meshlab.model.constraints import Labels, VolumeType, matches_selector
 from meshlab.model.data_files import data_file
+from meshlab.model.image_names import split_tag
 from meshlab.model.platform.health_checks import HealthCheck
 
 NO_SOFTWARE = "none"
@@ -96,10 +97,8 @@ def _compile_patterns(patterns: tuple[str, ...]) -> re.Pattern[str]:
 @lru_cache(maxsize=4096)
 def _list_image_paths(image: str) -> tuple[str, ...]:
     """Return each trailing part of an image's path, without the tag, so that a mirror's prefix does not matter."""
-    without_digest, _, _ = image.partition("@")
-    *folders, name_with_tag = without_digest.split("/")
-    name, _, _ = name_with_tag.partition(":")
-    segments = [*folders, name]
+    name, _ = split_tag(image)
+    segments = name.split("/")
     return tuple("/".join(segments[start:]) for start in range(len(segments)))
 
 

@@ -1,7 +1,7 @@
 """Convert a validated spec, the pydantic model of a cluster's YAML file, to the dataclasses of a `Topology`."""
 
 from collections.abc import Iterable, Iterator
-from dataclasses import fields, replace
+from dataclasses import replace
 from typing import Any
 
 from meshlab.model import components
@@ -30,48 +30,30 @@ from meshlab.model.topology import Topology
 # Default (heartbeat, election, lease) in seconds. Vault and OpenBao multiply hashicorp/raft's 1 s, 1 s and 0.5
 # s by a performance_multiplier of 5. Sources: C.vault and A.etcd in parameters.csv.
 _ENGINE_TIMES = {"etcd": (0.1, 1.0, 0.0), "hashicorp": (5.0, 5.0, 2.5)}
+_REFERENCE_KEYS = ("zone", "host", "discovery", "within", "group")
 
 
 def topology_from_spec(spec: schema.Spec, origin: str = "") -> Topology:
     """Build the topology of a spec whose references have already been checked."""
     profiles = tuple(map(build_profile, spec.profiles))
-    usage = tuple(
-        UsageFiles(entry.files, entry.measured_on, entry.until, tuple(entry.renamed.items()))
-        for entry in spec.usage
-    )
-    return Topology(
-        name=spec.name,
+    usage = (_build_record(UsageFiles, entry, renamed=tuple(entry.renamed.items())) for entry in spec.usage)
+    users = (_build_record(UserGroup, group, latency=tuple(group.latency.items())) for group in spec.users)
+    return _build_record(
+        Topology,
+        spec,
         components=tuple(_build_components(spec, profiles)),
-        drawn=tuple(
-            components.DrawnEdge(edge.source, edge.target, edge.label, edge.both) for edge in spec.drawn
-        ),
+        drawn=_build_records(components.DrawnEdge, spec.drawn),
         versions=_build_versions(spec.versions),
         networks=components.Networks(**spec.networks.model_dump()),
         settings=components.ControlPlane(**spec.control_plane.model_dump()),
-        left_out=spec.left_out,
         origin=origin,
-        tables=components.Tables(
-            spec.prices,
-            spec.growth,
-            spec.requirements,
-            spec.forks,
-            usage,
-            spec.facts,
-            _build_offers(spec),
-            spec.invoices,
-        ),
+        tables=_build_record(components.Tables, spec, usage=tuple(usage), offers=_build_offers(spec)),
         profiles=profiles,
-        patches=spec.patches,
-        installer_image=spec.installer_image,
-        extensions=spec.extensions,
-        demand=tuple(DemandStep(**dict(step)) for step in spec.demand),
-        accepted_risks=tuple(AcceptedRisk(**dict(risk)) for risk in spec.accepted_risks),
-        users=tuple(
-            UserGroup(group.name, group.share, tuple(group.latency.items()), group.failover)
-            for group in spec.users
-        ),
-        monitoring=Monitoring(**dict(spec.monitoring)) if spec.monitoring else None,
-        backups=Backups(**dict(spec.backups)) if spec.backups else None,
+        demand=_build_records(DemandStep, spec.demand),
+        accepted_risks=_build_records(AcceptedRisk, spec.accepted_risks),
+        users=tuple(users),
+        monitoring=_build_optional_record(Monitoring, spec.monitoring),
+        backups=_build_optional_record(Backups, spec.backups),
     )
 
 
@@ -104,28 +86,20 @@ def _build_components(
     yield from (_build_component(components.Host, host) for host in spec.hosts)
     for machine in spec.machines:
         site_name = machine.site or zone_site[machine.zone or ""]
-        disks = tuple(components.Disk(**dict(disk)) for disk in machine.disks)
-        yield _build_component(
-            components.Machine,
-            machine,
-            site=site_name,
-            zone=machine.zone or "",
-            host=machine.host or "",
-            disks=disks,
-        )
+        disks = _build_records(components.Disk, machine.disks)
+        yield _build_component(components.Machine, machine, site=site_name, disks=disks)
     for link in spec.links:
         a, b = link.between
         yield _build_component(components.Link, link, name=link.name or default_link_name(a, b), a=a, b=b)
-    if spec.overlay:
-        yield _build_component(components.Overlay, spec.overlay, discovery=spec.overlay.discovery or "")
-    if spec.discovery:
-        yield _build_component(components.Discovery, spec.discovery, within=spec.discovery.within or "")
-    if spec.orchestrator:
-        yield _build_component(components.Orchestrator, spec.orchestrator)
-    if spec.kms:
-        yield _build_component(components.Kms, spec.kms)
-    if spec.registry:
-        yield _build_component(components.Registry, spec.registry)
+    for cls in (
+        components.Overlay,
+        components.Discovery,
+        components.Orchestrator,
+        components.Kms,
+        components.Registry,
+    ):
+        if section := getattr(spec, cls.kind):
+            yield _build_component(cls, section)
     for group in spec.raft_groups:
         timers = dict(zip(("heartbeat", "election", "lease"), _ENGINE_TIMES[group.engine], strict=True))
         stated_timers = group.model_dump(include=set(timers), exclude_none=True)
@@ -137,7 +111,6 @@ def _build_components(
                 components.Workload,
                 workload,
                 profiles,
-                group=workload.group or "",
                 expose=_build_optional_record(Exposure, workload.expose),
                 extra_ports=_build_records(ExtraPort, workload.extra_ports),
                 initial_data=_build_optional_record(InitialData, workload.initial_data),
@@ -149,14 +122,8 @@ def _build_components(
     yield from (_build_component(components.LoadBalancer, balancer) for balancer in spec.load_balancers)
     yield from (_build_component(components.MachineGroup, group) for group in spec.groups)
     for firewall in spec.firewalls:
-        rules = tuple(
-            components.FirewallRule(rule.protocol, rule.ports, rule.sources, rule.reason)
-            for rule in firewall.rules
-        )
-        egress = tuple(
-            components.EgressRule(rule.protocol, rule.ports, rule.destinations, rule.reason)
-            for rule in firewall.egress
-        )
+        rules = _build_records(components.FirewallRule, firewall.rules)
+        egress = _build_records(components.EgressRule, firewall.egress)
         yield _build_component(components.Firewall, firewall, rules=rules, egress=egress)
 
 
@@ -169,8 +136,7 @@ def _build_workload(
     extra_volumes = []
     for volume in component_spec.extra_volumes:
         volume_type = _resolve_volume_type(volume, "type", volume.driver, profiles)
-        volume_fields: dict[str, Any] = dict(volume) | {"type": volume_type}
-        extra_volumes.append(Volume(**volume_fields))
+        extra_volumes.append(_build_record(Volume, volume, type=volume_type))
     return _build_component(
         cls,
         component_spec,
@@ -220,12 +186,16 @@ def default_link_name(a: str, b: str) -> str:
 
 
 def _build_component(cls: type[Any], component_spec: ComponentSpec, **override: Any) -> Any:
-    """Build a component from the spec's fields of the same names, and `override` for those that differ."""
-    field_names = {f.name for f in fields(cls)}
-    values = {
-        name: getattr(component_spec, name)
-        for name in type(component_spec).model_fields
-        if name in field_names
+    """Build a component. A reference that the spec omits becomes an empty name."""
+    references = {
+        key: getattr(component_spec, key) or "" for key in _REFERENCE_KEYS if hasattr(component_spec, key)
     }
-    values["reliability"] = component_spec.reliability()
-    return cls(**{**values, **override})
+    return _build_record(
+        cls, component_spec, reliability=component_spec.reliability(), **references | override
+    )
+
+
+def _build_record[Record](cls: type[Record], section: SpecModel, **override: Any) -> Record:
+    """Build a dataclass from a section's fields of the same names, and `override` for those that differ."""
+    field_names = cls.__dataclass_fields__  # type: ignore[attr-defined]
+    return cls(**{name: value for name, value in section if name in field_names} | override)

@@ -11,7 +11,7 @@ from meshlab.base.formats import check_format
 from meshlab.base.parsing import YAML_LIMITS, parse_yaml, read_text, strip_positions
 from meshlab.base.parsing.invisible import INVISIBLE_PATTERN, find_invisible_values, parse_or_name_invisible
 from meshlab.model.assumptions.gaps import record_assumed_values
-from meshlab.model.components import Versions
+from meshlab.model.components import Tables, Versions
 from meshlab.model.data_files import data_file
 from meshlab.model.spec.bundled import spec_file
 from meshlab.model.topology import Topology
@@ -19,19 +19,8 @@ from meshlab.model.topology import Topology
 __all__ = ["data_file", "load", "parse", "reference"]
 
 _FREE_TEXT_KEYS = frozenset(
-    {"source", "gaps", "reason", "label", "blocked", "inferred-from", "left-out"}
-    | {
-        "patches",
-        "profiles",
-        "prices",
-        "growth",
-        "requirements",
-        "forks",
-        "facts",
-        "usage",
-        "offers",
-        "invoices",
-    }
+    {"source", "gaps", "reason", "label", "blocked", "inferred-from", "left-out", "patches", "profiles"}
+    | vars(Tables()).keys()
 )
 
 

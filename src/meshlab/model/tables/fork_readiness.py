@@ -10,7 +10,7 @@ from datetime import UTC, date, datetime
 from typing import Literal
 
 from meshlab.model.components import Workload, is_specified
-from meshlab.model.image_names import is_open_release
+from meshlab.model.image_names import is_open_release, split_base_name
 from meshlab.model.profiles.clients import get_deployment
 from meshlab.model.profiles.deployment import ChainClient
 from meshlab.model.tables.chain_clients import infer_client
@@ -151,9 +151,7 @@ def assess_image(
     """
     network = normalize_network(network)
     rows = [row for row in rows if (row.fork.chain, row.fork.network) == (chain, network)]
-    without_digest, _, _ = image.partition("@")
-    _, _, name_with_tag = without_digest.rpartition("/")
-    name, _, tag = name_with_tag.partition(":")
+    name, tag = split_base_name(image)
     client = list_client_names(chain).get(name, "")
     release = parse_release(tag) if client else None
     client_rows = [row for row in rows if row.client == client]

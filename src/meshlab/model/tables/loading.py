@@ -287,22 +287,16 @@ class SourceDocument:
     date: str
 
 
+@lru_cache
 def load_source_documents() -> dict[str, SourceDocument]:
     """Return the documents in ``data/sources.csv`` by source key."""
-    return _parse_documents(_read_bundled("sources.csv"))
+    rows = _read_bundled("sources.csv").rows
+    return {row["code"]: SourceDocument(row["document"], row["url"], row["date"]) for row in rows}
 
 
 @lru_cache
-def _parse_documents(table: CsvTable) -> dict[str, SourceDocument]:
-    return {row["code"]: SourceDocument(row["document"], row["url"], row["date"]) for row in table.rows}
-
-
 def _load_range_rows(name: str) -> tuple[tuple[Mapping[str, str], RangeRow], ...]:
-    return _parse_range_rows(_read_bundled(name))
-
-
-@lru_cache
-def _parse_range_rows(table: CsvTable) -> tuple[tuple[Mapping[str, str], RangeRow], ...]:
+    table = _read_bundled(name)
     parsed_rows = []
     for row in table.rows:
         try:

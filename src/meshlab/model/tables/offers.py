@@ -7,11 +7,11 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from meshlab.base.messages.suggestions import suggest_names
 from meshlab.base.parsing import cells
 from meshlab.base.parsing.table import CsvTable, TableRow, raise_problems
 from meshlab.model.components import Site
 from meshlab.model.components.offers import Offer
+from meshlab.model.hints import suggest_or
 from meshlab.model.spec.schemas.offers import OfferSpec, split_disks
 from meshlab.model.tables.loading import list_table_entries, load_table
 from meshlab.model.tables.validation import COLUMNS, REQUIRED_COLUMNS
@@ -140,6 +140,5 @@ def _find_site(name: str, sites: tuple[str, ...]) -> str:
     for site in (name, *sites):
         if site in sites and site.lower() == name.lower():
             return site
-    suggestions = suggest_names(name, sites)
-    hint = f"did you mean {suggestions[0]!r}?" if suggestions else "add it to `sites` with `candidate: true`"
+    hint = suggest_or(name, sites, "add it to `sites` with `candidate: true`")
     raise ValueError(f"unknown site {name[:60]!r}; {hint}")

@@ -7,10 +7,10 @@ from datetime import date
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from meshlab.base.messages.suggestions import suggest_names
 from meshlab.base.parsing import cells
 from meshlab.base.parsing.table import Columns, CsvTable, TableRow, normalize_column_name, raise_problems
 from meshlab.base.units import UNITS
+from meshlab.model.hints import suggest_or
 
 
 @dataclass(frozen=True)
@@ -348,12 +348,7 @@ def _parse_key(row: TableRow, kind: str) -> tuple[tuple[str, ...], tuple[str, ..
     quantity = quantity.replace("cpu", "cores").removeprefix("storage-")
     units_by_quantity = _UNITS_BY_QUANTITY[kind]
     if quantity not in units_by_quantity:
-        suggestions = suggest_names(quantity, units_by_quantity)
-        hint = (
-            f"did you mean {suggestions[0]!r}?"
-            if suggestions
-            else f"use one of: {', '.join(units_by_quantity)}"
-        )
+        hint = suggest_or(quantity, units_by_quantity, f"use one of: {', '.join(units_by_quantity)}")
         raise ValueError(f"unknown quantity {row['quantity']!r}; {hint}")
     if not re.fullmatch(r"(v?\d+([.,]\d+)*)?", since):
         raise ValueError(f"`since` must be a version such as 1.37, got {since!r}")

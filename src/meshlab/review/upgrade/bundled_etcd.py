@@ -1,16 +1,17 @@
 """The etcd version bundled with each Talos release, from `data/versions.csv`."""
 
 from meshlab.model.topology import Topology
-from meshlab.review.compatibility import Version, load_compatibility_ranges, parse_version
+from meshlab.review.compatibility import (
+    Version,
+    list_compatibility_ranges,
+    parse_version,
+)
 
 
 def _list_etcd_updates(minor: Version, topology: Topology | None = None) -> list[tuple[Version, Version]]:
     """Return (Talos version, etcd version) for each patch of a Talos minor release that changes etcd."""
-    return sorted(
-        (row.version, row.lowest)
-        for row in load_compatibility_ranges(topology)
-        if (row.subject, row.dependency) == ("talos", "own etcd") and row.version[:2] == minor
-    )
+    rows = list_compatibility_ranges("talos", "own etcd", topology)
+    return sorted((row.version, row.lowest) for row in rows if row.version[:2] == minor)
 
 
 def find_bundled_etcd(talos: Version, topology: Topology | None = None) -> Version:

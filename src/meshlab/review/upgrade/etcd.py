@@ -1,15 +1,15 @@
 """Breaking changes in etcd releases, whether etcd is pinned or bundled with Talos."""
 
 from collections.abc import Callable
+from functools import partial
 
 from meshlab.model.topology import Topology
 from meshlab.review.compatibility import Version, format_version, parse_version
 from meshlab.review.raft_groups import find_etcd_groups
 from meshlab.review.upgrade.bundled_etcd import find_talos_patch_with_etcd, resolve_etcd_version
-from meshlab.review.upgrade.imported_settings import find_settings
-from meshlab.review.upgrade.interface import ChangeImpact, VendorChange
+from meshlab.review.upgrade.imported_settings import ETCD_ARGUMENTS, match_settings
+from meshlab.review.upgrade.interface import ChangeImpact, VendorChange, build_impact
 
-_EXTRA_ARGS_PREFIX = "cluster.etcd.extraArgs."
 _UNKNOWN_FLAG_REASON = (
     "etcd exits on unknown flags, so each control-plane node that you upgrade loses its etcd member."
 )
@@ -44,17 +44,13 @@ def _match_etcd_older_than(minimum: Version) -> Callable[[Topology], ChangeImpac
 
 def _find_etcd(topology: Topology) -> ChangeImpact | None:
     groups = find_etcd_groups(topology)
-    return (
-        ChangeImpact(tuple(g.name for g in groups), f"raft-groups {groups[0].name}: engine etcd")
-        if groups
-        else None
-    )
+    return build_impact(groups, f"raft-groups {groups[0].name}: engine etcd") if groups else None
 
 
+_change = partial(VendorChange, "etcd")
 CHANGES = (
-    VendorChange(
+    _change(
         "etcd-members-that-come-back",
-        "etcd",
         (3, 6),
         "warning",
         "previously removed etcd members can reappear and break the quorum of {parts}",
@@ -63,9 +59,8 @@ CHANGES = (
         "First upgrade all members to etcd 3.5.26 or later (Talos 1.10.9) and wait until they are healthy.",
         _match_etcd_older_than((3, 5, 26)),
     ),
-    VendorChange(
+    _change(
         "etcd-arguments-of-v2-gone",
-        "etcd",
         (3, 6),
         "error",
         "etcd will not start on {parts}: the configured v2 and proxy flags were removed",
@@ -73,17 +68,10 @@ CHANGES = (
         _UNKNOWN_FLAG_REASON,
         "First check for v2 data with `etcdutl check v2store` (etcd 3.5.32), then remove the flags from "
         "`cluster.etcd.extraArgs`.",
-        lambda topology: find_settings(
-            topology,
-            *(
-                _EXTRA_ARGS_PREFIX + name
-                for name in ("enable-v2", "experimental-enable-v2v3", "proxy", "proxy-*")
-            ),
-        ),
+        match_settings("enable-v2", "experimental-enable-v2v3", "proxy", "proxy-*", below=ETCD_ARGUMENTS),
     ),
-    VendorChange(
+    _change(
         "etcd-too-old-for-a-rolling-upgrade",
-        "etcd",
         (3, 7),
         "warning",
         "the etcd version of {parts} is too old for a rolling upgrade to 3.7",
@@ -92,21 +80,19 @@ CHANGES = (
         "First upgrade all members to etcd 3.6.11 or later (Talos 1.12.8 or 1.13.1).",
         _match_etcd_older_than((3, 6, 11)),
     ),
-    VendorChange(
+    _change(
         "etcd-experimental-arguments-gone",
-        "etcd",
         (3, 7),
         "error",
         "etcd will not start on {parts}: all --experimental-* flags were removed",
         "https://etcd.io/docs/v3.7/upgrades/upgrade_3_7/#flags-removed",
         _UNKNOWN_FLAG_REASON,
         "While still on etcd 3.6, drop the `experimental-` prefix from each flag or use the equivalent feature gate.",
-        lambda topology: find_settings(topology, f"{_EXTRA_ARGS_PREFIX}experimental-*"),
+        match_settings("experimental-*", below=ETCD_ARGUMENTS),
     ),
     *(
-        VendorChange(
+        _change(
             f"etcd-{minor.replace('.', '-')}-for-good",
-            "etcd",
             parse_version(minor),
             "info",
             f"once all members of {{parts}} run etcd {minor}, reinstalling the old version cannot roll back",

@@ -4,11 +4,13 @@ When a cluster is imported, such settings are recorded in the `left-out` list of
 """
 
 import re
+from collections.abc import Callable
 
 from meshlab.model.topology import Topology
 from meshlab.review.interface import join_names
 from meshlab.review.upgrade.interface import ChangeImpact
 
+ETCD_ARGUMENTS = "cluster.etcd.extraArgs."
 _LEFT_OUT_PATTERN = re.compile(r"(?P<place>\S.*?:\d+): (?P<path>[\w.-]+)")
 """Matches importer entries such as ``controlplane.yaml:12: cluster.etcd.extraArgs.quota-backend-bytes``."""
 
@@ -29,3 +31,8 @@ def find_settings(topology: Topology, *paths: str) -> ChangeImpact | None:
     affects_all = any(path.startswith("machine.") for path in settings.values())
     machines = topology.machines if affects_all else topology.control_plane
     return ChangeImpact(tuple(machine.name for machine in machines), join_names(list(settings)))
+
+
+def match_settings(*paths: str, below: str = "") -> Callable[[Topology], ChangeImpact | None]:
+    """Return a check for `find_settings`. `below` precedes each path."""
+    return lambda topology: find_settings(topology, *(below + path for path in paths))

@@ -1,8 +1,9 @@
 """The types of an upgrade review: vendor changes, their impact, upgrade steps and findings."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
+from meshlab.model.components import Component
 from meshlab.model.topology import Topology
 from meshlab.review.compatibility import Version, format_version
 from meshlab.review.interface import FieldReference, Finding, Severity
@@ -22,6 +23,10 @@ class ChangeImpact:
     prerequisite: Version = ()
 
 
+def build_impact(components: Iterable[Component], evidence: str) -> ChangeImpact:
+    return ChangeImpact(tuple(component.name for component in components), evidence)
+
+
 @dataclass(frozen=True)
 class VendorChange:
     """A published change that takes effect in version `since`.
@@ -31,8 +36,8 @@ class VendorChange:
     ``not-judged``.
     """
 
-    id: str
     software: str
+    id: str
     since: Version
     severity: Severity
     message: str

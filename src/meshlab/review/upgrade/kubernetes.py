@@ -1,7 +1,9 @@
 """Breaking changes in Kubernetes releases, which the upgrade review checks a cluster design against."""
 
+from functools import partial
+
 from meshlab.model.topology import Topology
-from meshlab.review.upgrade.imported_settings import find_settings
+from meshlab.review.upgrade.imported_settings import match_settings
 from meshlab.review.upgrade.interface import ChangeImpact, VendorChange
 
 _CHANGELOG_URL = "https://github.com/kubernetes/kubernetes/blob/master/CHANGELOG/CHANGELOG-{}.md"
@@ -42,75 +44,69 @@ def _find_private_images(topology: Topology) -> ChangeImpact | None:
     return ChangeImpact(tuple(evidence), "; ".join(evidence.values())) if evidence else None
 
 
+_change = partial(VendorChange, "kubernetes")
 CHANGES = (
-    VendorChange(
+    _change(
         "kubelet-without-cloud-config",
-        "kubernetes",
         (1, 34),
         "error",
         "the kubelet will not start on {parts}: --cloud-config was removed",
         _CHANGELOG_URL.format("1.34") + "#urgent-upgrade-notes",
         _UNKNOWN_FLAG_REASON,
         "First remove the flag from `machine.kubelet.extraArgs`; the cloud controller reads that file.",
-        lambda topology: find_settings(topology, "machine.kubelet.extraArgs.cloud-config"),
+        match_settings("machine.kubelet.extraArgs.cloud-config"),
     ),
-    VendorChange(
+    _change(
         "static-pods-alone",
-        "kubernetes",
         (1, 34),
         "warning",
         "static pods on {parts} will not start if they reference a Secret, ConfigMap or service account",
         _CHANGELOG_URL.format("1.34") + "#urgent-upgrade-notes",
         "The kubelet now rejects such pods. They used to run without those objects, invisible to the API server.",
         "First check `machine.pods`, and move pods that need API objects to a DaemonSet.",
-        lambda topology: find_settings(topology, "machine.pods"),
+        match_settings("machine.pods"),
     ),
-    VendorChange(
+    _change(
         "metrics-with-other-labels",
-        "kubernetes",
         (1, 34),
         "info",
         "alerts that use the old labels of the API server's cache and etcd metrics stop matching",
         _CHANGELOG_URL.format("1.34") + "#urgent-upgrade-notes",
     ),
-    VendorChange(
+    _change(
         "kubelet-without-pause-image",
-        "kubernetes",
         (1, 35),
         "error",
         "the kubelet will not start on {parts}: --pod-infra-container-image was removed",
         _CHANGELOG_URL.format("1.35") + "#urgent-upgrade-notes",
         _UNKNOWN_FLAG_REASON,
         "First remove the flag from `machine.kubelet.extraArgs`; containerd sets the pause image.",
-        lambda topology: find_settings(topology, "machine.kubelet.extraArgs.pod-infra-container-image"),
+        match_settings("machine.kubelet.extraArgs.pod-infra-container-image"),
     ),
-    VendorChange(
+    _change(
         "feature-gates-depend-on-each-other",
-        "kubernetes",
         (1, 35),
         "warning",
         "feature gates are set on {parts}; a component will not start if a gate depends on a disabled one",
         _CHANGELOG_URL.format("1.35") + "#api-change",
         "Since 1.35, feature gate dependencies are checked at startup; AllAlpha=true alone now fails.",
         "First compare your feature gates with the new release, and remove those now enabled by default.",
-        lambda topology: find_settings(
-            topology, "cluster.apiServer.extraArgs.feature-gates", "machine.kubelet.extraArgs.feature-gates"
+        match_settings(
+            "cluster.apiServer.extraArgs.feature-gates", "machine.kubelet.extraArgs.feature-gates"
         ),
     ),
-    VendorChange(
+    _change(
         "ipvs-is-on-its-way-out",
-        "kubernetes",
         (1, 35),
         "warning",
         "kube-proxy's ipvs mode, configured on {parts}, is deprecated",
         _CHANGELOG_URL.format("1.35") + "#deprecation",
         "kube-proxy only warns for now, but will fail to start once ipvs mode is removed.",
         "Change `cluster.proxy.mode` to nftables while both modes are supported.",
-        lambda topology: find_settings(topology, "cluster.proxy.mode"),
+        match_settings("cluster.proxy.mode"),
     ),
-    VendorChange(
+    _change(
         "cached-images-need-credentials",
-        "kubernetes",
         (1, 35),
         "info",
         "pods need registry credentials for the image of {parts}, even if the node has it cached",
@@ -120,38 +116,32 @@ CHANGES = (
         "First set imagePullSecrets on every pod that uses a private image.",
         _find_private_images,
     ),
-    VendorChange(
+    _change(
         "no-git-repo-volumes",
-        "kubernetes",
         (1, 36),
         "info",
         "pods with a gitRepo volume do not start",
         _CHANGELOG_URL.format("1.36") + "#deprecation",
     ),
-    VendorChange(
+    _change(
         "kubelet-without-cadvisor-arguments",
-        "kubernetes",
         (1, 37),
         "error",
         "the kubelet will not start on {parts}: the configured cAdvisor flags were removed",
         _CHANGELOG_URL.format("1.37") + "#dependency",
         _UNKNOWN_FLAG_REASON,
         "First remove all cAdvisor flags except housekeeping-interval from `machine.kubelet.extraArgs`.",
-        lambda topology: find_settings(
-            topology, *(f"machine.kubelet.extraArgs.{argument}" for argument in _CADVISOR_FLAGS)
-        ),
+        match_settings(*_CADVISOR_FLAGS, below="machine.kubelet.extraArgs."),
     ),
-    VendorChange(
+    _change(
         "selinux-labels-of-whole-volumes",
-        "kubernetes",
         (1, 37),
         "info",
         "pods with different SELinux labels cannot share a volume on one machine",
         "https://kubernetes.io/blog/2026/04/22/breaking-changes-in-selinux-volume-labeling/",
     ),
-    VendorChange(
+    _change(
         "no-scheduling-v1alpha2",
-        "kubernetes",
         (1, 37),
         "info",
         "scheduling.k8s.io/v1alpha2 objects must be deleted before the upgrade",

@@ -1,21 +1,20 @@
 """Breaking changes in Omni releases, which affect self-hosted installations."""
 
 from collections.abc import Callable
+from functools import partial
 
 from meshlab.model.topology import Topology
 from meshlab.review.compatibility import Version, format_version, parse_version
-from meshlab.review.upgrade.interface import ChangeImpact, VendorChange
+from meshlab.review.upgrade.interface import ChangeImpact, VendorChange, build_impact
 
 _RELEASE_URL = "https://github.com/siderolabs/omni/releases/tag/v{}"
 
 
 def _find_self_hosted_omni(topology: Topology) -> ChangeImpact | None:
     omni = topology.orchestrator
-    return (
-        ChangeImpact((omni.name,), f"orchestrator {omni.name}: hosted self")
-        if omni and omni.hosted == "self"
-        else None
-    )
+    if omni is None or omni.hosted != "self":
+        return None
+    return ChangeImpact((omni.name,), f"orchestrator {omni.name}: hosted self")
 
 
 def _match_talos_older_than(minimum: Version) -> Callable[[Topology], ChangeImpact | None]:
@@ -25,17 +24,15 @@ def _match_talos_older_than(minimum: Version) -> Callable[[Topology], ChangeImpa
         talos = parse_version(topology.versions.talos)
         if talos >= minimum:
             return None
-        return ChangeImpact(
-            tuple(machine.name for machine in topology.machines), f"versions: talos {format_version(talos)}"
-        )
+        return build_impact(topology.machines, f"versions: talos {format_version(talos)}")
 
     return check
 
 
+_change = partial(VendorChange, "omni")
 CHANGES = (
-    VendorChange(
+    _change(
         "omni-needs-sqlite",
-        "omni",
         (1, 4),
         "error",
         "{parts} does not start without --sqlite-storage-path, which has no default",
@@ -44,9 +41,8 @@ CHANGES = (
         "Point --sqlite-storage-path to a persistent volume first, and keep the old storage flags for the first start.",
         _find_self_hosted_omni,
     ),
-    VendorChange(
+    _change(
         "omni-old-storage-flags-gone",
-        "omni",
         (1, 6),
         "warning",
         "{parts} will not start with storage flags from before 1.4",
@@ -56,9 +52,8 @@ CHANGES = (
         "First run Omni 1.4 once to migrate its data, then remove the old storage flags.",
         _find_self_hosted_omni,
     ),
-    VendorChange(
+    _change(
         "omni-wants-its-agreement-accepted",
-        "omni",
         (1, 7),
         "warning",
         "{parts} rejects all commands until its license agreement is accepted",
@@ -67,9 +62,8 @@ CHANGES = (
         "Pass --eula-accept-name and --eula-accept-email, or accept in the web UI after startup.",
         _find_self_hosted_omni,
     ),
-    VendorChange(
+    _change(
         "omni-refuses-join-tokens-of-old-talos",
-        "omni",
         (1, 8),
         "error",
         "Omni does not start while {parts} are connected: their Talos is older than 1.6",
@@ -78,9 +72,8 @@ CHANGES = (
         "Upgrade Talos first, or run Omni with --join-tokens-mode=legacy until Talos is upgraded.",
         _match_talos_older_than((1, 6)),
     ),
-    VendorChange(
+    _change(
         "omni-wants-newer-talos",
-        "omni",
         (1, 11),
         "error",
         "Omni does not start while {parts} are registered: their Talos is older than 1.9",
@@ -89,9 +82,8 @@ CHANGES = (
         "First upgrade every machine in this Omni, including other clusters, to Talos 1.9 or later.",
         _match_talos_older_than((1, 9)),
     ),
-    VendorChange(
+    _change(
         "omni-flags-renamed",
-        "omni",
         (1, 14),
         "warning",
         "{parts} will not start with the old flag names",
@@ -101,43 +93,38 @@ CHANGES = (
         "First switch to --machine-api-…, --embedded-discovery-service-port and --log-level; see the release notes.",
         _find_self_hosted_omni,
     ),
-    VendorChange(
+    _change(
         "omni-templates-stay-in-their-folder",
-        "omni",
         (1, 8),
         "info",
         "cluster templates that include files outside their directory need --allowed-dir",
         _RELEASE_URL.format("1.8.0"),
     ),
-    VendorChange(
+    _change(
         "omni-data-inside-its-container",
-        "omni",
         (1, 8),
         "info",
         "an Omni installed with `docker run` between April and August 2026 may store its data in the container, and "
         "lose it all when the container is replaced",
         "https://docs.siderolabs.com/omni/self-hosted/upgrading-omni",
     ),
-    VendorChange(
+    _change(
         "omni-owns-the-certificate-authority",
-        "omni",
         (1, 10),
         "info",
         "Omni config patches that set the Kubernetes CA or service account key can no longer be edited",
         _RELEASE_URL.format("1.10.0"),
     ),
-    VendorChange(
+    _change(
         "omni-listens-locally",
-        "omni",
         (1, 13),
         "info",
         "Omni serves metrics only on 127.0.0.1 without --metrics-bind-addr, and its embedded etcd listens on no "
         "address by default, which breaks backups with etcdctl",
         "https://github.com/siderolabs/omni/discussions/3656",
     ),
-    VendorChange(
+    _change(
         "omni-service-account-needs-role",
-        "omni",
         (1, 15),
         "info",
         "`omnictl serviceaccount create` requires --role, and no longer has --use-user-role",

@@ -8,13 +8,15 @@ from meshlab.model.topology import Topology
 from meshlab.review.compatibility import find_compatibility_range, format_version
 from meshlab.review.interface import SEVERITY_ORDER, is_specified, join_names
 from meshlab.review.tested_versions import UNTESTED_RISK
+from meshlab.review.upgrade import etcd, kubernetes, omni, talos, vaults
 from meshlab.review.upgrade.interface import ChangeImpact, UpgradeFinding, UpgradeStep, VendorChange
 from meshlab.review.upgrade.software import UPGRADE_POLICIES
-from meshlab.review.upgrade.table import CHANGES
 from meshlab.review.upgrade.upgrade_order import apply_upgrade_step, parse_targets, plan_upgrade_steps
 from meshlab.review.versions import check_kubernetes_talos_mismatch
 
 VERSION_MISMATCH_RULE = "kubernetes-talos-mismatch"
+
+CHANGES = (*omni.CHANGES, *talos.CHANGES, *kubernetes.CHANGES, *etcd.CHANGES, *vaults.CHANGES)
 
 
 @dataclass(frozen=True)

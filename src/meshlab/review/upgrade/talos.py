@@ -1,6 +1,7 @@
 """Breaking changes in Talos releases, which the upgrade review checks a cluster design against."""
 
 import re
+from functools import partial
 
 from meshlab.base.units import humanize_bytes
 from meshlab.model.dependencies.firewalls import opens_port
@@ -8,8 +9,8 @@ from meshlab.model.firewall.rules import find_firewalls, format_port_range
 from meshlab.model.topology import Topology
 from meshlab.review.compatibility import parse_version
 from meshlab.review.interface import join_names
-from meshlab.review.upgrade.imported_settings import find_settings
-from meshlab.review.upgrade.interface import ChangeImpact, VendorChange
+from meshlab.review.upgrade.imported_settings import ETCD_ARGUMENTS, find_settings, match_settings
+from meshlab.review.upgrade.interface import ChangeImpact, VendorChange, build_impact
 
 _DOCS_URL = "https://docs.siderolabs.com/talos/v1.14/"
 _RELEASE_NOTES_URL = f"{_DOCS_URL}getting-started/what's-new-in-talos"
@@ -46,16 +47,14 @@ def _find_nvidia_machines(topology: Topology) -> ChangeImpact | None:
     evidence = "; ".join(
         f"machines {machine.name}: instance-type {machine.instance_type}" for machine in machines
     )
-    return ChangeImpact(tuple(machine.name for machine in machines), evidence) if machines else None
+    return build_impact(machines, evidence) if machines else None
 
 
 def _find_outdated_etcd(topology: Topology) -> ChangeImpact | None:
     pinned_version = parse_version(topology.versions.etcd)
     if not pinned_version or pinned_version >= (3, 6):
         return None
-    return ChangeImpact(
-        tuple(m.name for m in topology.control_plane), f"versions: etcd {topology.versions.etcd}"
-    )
+    return build_impact(topology.control_plane, f"versions: etcd {topology.versions.etcd}")
 
 
 def _find_blocked_etcd_metrics(topology: Topology) -> ChangeImpact | None:
@@ -65,7 +64,8 @@ def _find_blocked_etcd_metrics(topology: Topology) -> ChangeImpact | None:
     firewalls = dict.fromkeys(
         firewall for machine in topology.control_plane for firewall in find_firewalls(topology, machine)
     )
-    blocking_rules = []
+    blocking = []
+    evidence = []
     for firewall in firewalls:
         metrics_sources = {
             source for rule in firewall.rules if opens_port(rule, "tcp", 2383) for source in rule.sources
@@ -73,24 +73,16 @@ def _find_blocked_etcd_metrics(topology: Topology) -> ChangeImpact | None:
         for rule in firewall.rules:
             blocked_sources = sorted({*rule.sources} - {firewall.name} - metrics_sources)
             if opens_port(rule, "tcp", 2379) and blocked_sources:
-                blocking_rules.append(
-                    (
-                        firewall.name,
-                        f"firewalls {firewall.name}: tcp {format_port_range(rule)} from {join_names(blocked_sources)}",
-                    )
-                )
-    if not blocking_rules:
-        return None
-    return ChangeImpact(
-        tuple(dict.fromkeys(name for name, _ in blocking_rules)),
-        "; ".join(text for _, text in blocking_rules),
-    )
+                blocking.append(firewall)
+                sources = join_names(blocked_sources)
+                evidence.append(f"firewalls {firewall.name}: tcp {format_port_range(rule)} from {sources}")
+    return build_impact(dict.fromkeys(blocking), "; ".join(evidence)) if blocking else None
 
 
 def _find_machines_without_omni(topology: Topology) -> ChangeImpact | None:
     if topology.orchestrator:
         return None
-    return ChangeImpact(tuple(machine.name for machine in topology.machines), "orchestrator: none")
+    return build_impact(topology.machines, "orchestrator: none")
 
 
 def _find_default_time_sync(topology: Topology) -> ChangeImpact | None:
@@ -120,10 +112,10 @@ def _find_unversioned_omni(topology: Topology) -> ChangeImpact | None:
     return ChangeImpact((omni.name,), "versions: no omni")
 
 
+_change = partial(VendorChange, "talos")
 CHANGES = (
-    VendorChange(
+    _change(
         "talos-ends-pods-when-memory-is-short",
-        "talos",
         (1, 12),
         "info",
         "Talos now kills pods under memory pressure, starting with {parts} if no memory limit is set",
@@ -133,9 +125,8 @@ CHANGES = (
         "First set memory limits equal to requests, as meshlab's manifests do, or add an OOMConfig.",
         _find_oom_candidates,
     ),
-    VendorChange(
+    _change(
         "nvidia-device-plugin-first-out",
-        "talos",
         (1, 13),
         "warning",
         "GPU pods on {parts} will not start until the old NVIDIA device plugin is removed",
@@ -145,9 +136,8 @@ CHANGES = (
         "install the GPU Operator.",
         _find_nvidia_machines,
     ),
-    VendorChange(
+    _change(
         "kernel-arguments-are-dropped",
-        "talos",
         (1, 14),
         "warning",
         "the upgrade may silently drop the kernel arguments configured on {parts}",
@@ -156,11 +146,10 @@ CHANGES = (
         "with a configuration from before 1.12.",
         "Add the kernel arguments to the Image Factory schematic and set grubUseUKICmdline, or use "
         "`talosctl upgrade --legacy`.",
-        lambda topology: find_settings(topology, "machine.install.extraKernelArgs"),
+        match_settings("machine.install.extraKernelArgs"),
     ),
-    VendorChange(
+    _change(
         "etcd-too-old-for-talos",
-        "talos",
         (1, 14),
         "error",
         "Talos 1.14 needs etcd 3.6 or later, but an older version runs on {parts}",
@@ -169,9 +158,8 @@ CHANGES = (
         "First upgrade to etcd 3.6, or unpin etcd to use the version bundled with Talos.",
         _find_outdated_etcd,
     ),
-    VendorChange(
+    _change(
         "etcd-metrics-moved",
-        "talos",
         (1, 14),
         "warning",
         "etcd metrics and health checks move from port 2379 to 2383, which is blocked by {parts}",
@@ -181,9 +169,8 @@ CHANGES = (
         "same client certificate.",
         _find_blocked_etcd_metrics,
     ),
-    VendorChange(
+    _change(
         "etcd-arguments-refused",
-        "talos",
         (1, 14),
         "error",
         "etcd will not start on {parts}: some configured flags are no longer allowed",
@@ -191,34 +178,27 @@ CHANGES = (
         "Talos now sets these flags itself, and TLS 1.3 ciphers are not configurable. Any such flag stops etcd, so "
         "each control-plane node that you upgrade loses its etcd member.",
         "First remove these flags from `cluster.etcd.extraArgs`.",
-        lambda topology: find_settings(
-            topology,
-            *(
-                f"cluster.etcd.extraArgs.{name}"
-                for name in (
-                    "cipher-suites",
-                    "feature-gates",
-                    "listen-client-http-urls",
-                    "tls-min-version",
-                    "watch-progress-notify-interval",
-                )
-            ),
+        match_settings(
+            "cipher-suites",
+            "feature-gates",
+            "listen-client-http-urls",
+            "tls-min-version",
+            "watch-progress-notify-interval",
+            below=ETCD_ARGUMENTS,
         ),
     ),
-    VendorChange(
+    _change(
         "api-server-argument-refused",
-        "talos",
         (1, 14),
         "error",
         "the API server will not start on {parts}: its configuration sets tls-min-version",
         f"{_SOURCE_CODE_URL}app/machined/pkg/controllers/k8s/control_plane_final.go",
         "Talos now enforces TLS 1.3 and does not create the API server pod if this is overridden.",
         "First remove `tls-min-version` from `cluster.apiServer.extraArgs`.",
-        lambda topology: find_settings(topology, "cluster.apiServer.extraArgs.tls-min-version"),
+        match_settings("cluster.apiServer.extraArgs.tls-min-version"),
     ),
-    VendorChange(
+    _change(
         "installer-not-on-ghcr",
-        "talos",
         (1, 14),
         "warning",
         "`ghcr.io/siderolabs/installer` has no Talos 1.14 image, so upgrading {parts} from it fails",
@@ -228,9 +208,8 @@ CHANGES = (
         "original schematic.",
         _find_machines_without_omni,
     ),
-    VendorChange(
+    _change(
         "time-needs-tcp-4460",
-        "talos",
         (1, 14),
         "warning",
         "time sync now uses NTS, and fails on {parts} unless outbound TCP 4460 is open",
@@ -240,9 +219,8 @@ CHANGES = (
         "First allow outbound TCP 4460, or set your own `time-servers`.",
         _find_default_time_sync,
     ),
-    VendorChange(
+    _change(
         "omni-does-not-offer-talos",
-        "talos",
         (1, 14),
         "error",
         "{parts} does not offer Talos 1.14",
@@ -251,9 +229,8 @@ CHANGES = (
         "Upgrade Omni first: `--to omni=1.11,…`.",
         _find_outdated_omni,
     ),
-    VendorChange(
+    _change(
         "omni-may-not-offer-talos",
-        "talos",
         (1, 14),
         "info",
         "{parts} must be 1.11 or later to offer Talos 1.14, but its version is not specified",
@@ -262,17 +239,15 @@ CHANGES = (
         "Check your Omni version and set `versions: {omni: …}`.",
         _find_unversioned_omni,
     ),
-    VendorChange(
+    _change(
         "tls-1-3-only",
-        "talos",
         (1, 14),
         "info",
         "the API server and etcd reject clients without TLS 1.3",
         f"{_RELEASE_NOTES_URL}#tls-1-3-minimum-version",
     ),
-    VendorChange(
+    _change(
         "no-flexvolume",
-        "talos",
         (1, 14),
         "info",
         "FlexVolume volumes are no longer mounted",

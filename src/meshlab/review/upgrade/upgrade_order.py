@@ -6,12 +6,12 @@ from dataclasses import replace
 from typing import Any
 
 from meshlab.base.errors import InputError, Problem
-from meshlab.base.messages.suggestions import suggest_names
+from meshlab.model.hints import suggest_or
 from meshlab.model.topology import Topology
 from meshlab.review.compatibility import (
     Version,
     format_version,
-    load_compatibility_ranges,
+    list_compatibility_ranges,
     parse_version,
 )
 from meshlab.review.upgrade.bundled_etcd import find_bundled_etcd
@@ -42,12 +42,8 @@ def parse_targets(topology: Topology, text: str) -> Mapping[str, Version]:
                 f"for example {TARGETS_EXAMPLE}",
             )
         elif name not in UPGRADE_POLICIES:
-            suggestions = suggest_names(name, UPGRADE_POLICIES)
-            known_software_hint = f"known: {', '.join(sorted(UPGRADE_POLICIES))}"
-            error = (
-                f"unknown software {name!r}",
-                f"did you mean {suggestions[0]!r}?" if suggestions else known_software_hint,
-            )
+            hint = suggest_or(name, UPGRADE_POLICIES, f"known: {', '.join(sorted(UPGRADE_POLICIES))}")
+            error = f"unknown software {name!r}", hint
         elif name in targets:
             error = f"{name} is listed twice", ""
         else:
@@ -93,15 +89,9 @@ def plan_upgrade_steps(
     versions = {name: UPGRADE_POLICIES[name].get_version(topology) for name in UPGRADE_POLICIES}
     while True:
         candidates = [
-            UpgradeStep(
-                name,
-                versions[name],
-                _choose_next_version(UPGRADE_POLICIES[name], versions[name], targets[name]),
-            )
-            for name in UPGRADE_POLICIES
-            if name in targets
-            and versions[name] != targets[name]
-            and _needs_upgrade(targets[name], versions[name])
+            UpgradeStep(name, versions[name], _choose_next_version(policy, versions[name], targets[name]))
+            for name, policy in UPGRADE_POLICIES.items()
+            if name in targets and _needs_upgrade(targets[name], versions[name])
         ]
         if not candidates:
             return
@@ -147,17 +137,10 @@ def _are_compatible(versions: Mapping[str, Version], topology: Topology) -> bool
         ("talos", "etcd"),
     ):
         version = versions[product]
-        dependency_version = versions[dependency]
-        rows = [
-            row
-            for row in load_compatibility_ranges(topology)
-            if (row.subject, row.dependency) == (product, dependency) and row.version <= version[:2]
-        ]
-        if (
-            version
-            and dependency_version
-            and rows
-            and not max(rows, key=lambda row: row.version).includes(dependency_version)
-        ):
+        if not version or not versions[dependency]:
+            continue
+        rows = list_compatibility_ranges(product, dependency, topology)
+        applicable = [row for row in rows if row.version <= version[:2]]
+        if applicable and not max(applicable, key=lambda row: row.version).includes(versions[dependency]):
             return False
     return True

@@ -1,10 +1,11 @@
 """Breaking changes in OpenBao and Vault releases."""
 
 from collections.abc import Callable
+from functools import partial
 
 from meshlab.model.components import Workload
 from meshlab.model.topology import Topology
-from meshlab.review.upgrade.interface import ChangeImpact, VendorChange
+from meshlab.review.upgrade.interface import ChangeImpact, VendorChange, build_impact
 
 _OPENBAO_NOTES_URL = "https://openbao.org/community/release-notes/2-{}-0/"
 
@@ -15,25 +16,17 @@ def _match_vault_workloads(
     """Return a check for the Vault workloads for which `get_evidence` returns a non-empty string."""
 
     def check(topology: Topology) -> ChangeImpact | None:
-        affected_workloads = [
-            workload for workload in topology.workloads if workload.role == "vault" and get_evidence(workload)
-        ]
-        evidence = "; ".join(
-            f"workloads {workload.name}: {get_evidence(workload)}" for workload in affected_workloads
-        )
-        return (
-            ChangeImpact(tuple(workload.name for workload in affected_workloads), evidence)
-            if affected_workloads
-            else None
-        )
+        affected = [w for w in topology.workloads if w.role == "vault" and get_evidence(w)]
+        evidence = "; ".join(f"workloads {workload.name}: {get_evidence(workload)}" for workload in affected)
+        return build_impact(affected, evidence) if affected else None
 
     return check
 
 
+_change = partial(VendorChange, "openbao")
 CHANGES = (
-    VendorChange(
+    _change(
         "openbao-audit-devices-by-configuration",
-        "openbao",
         (2, 3, 2),
         "warning",
         "{parts} accepts new audit devices only from its configuration, no longer through the API",
@@ -45,9 +38,8 @@ CHANGES = (
             lambda vault: f"audit-devices {', '.join(vault.audit_devices)}" if vault.audit_devices else ""
         ),
     ),
-    VendorChange(
+    _change(
         "openbao-rekey-needs-a-login",
-        "openbao",
         (2, 5),
         "warning",
         "rekeying {parts} now needs a token: unauthenticated sys/rekey is disabled",
@@ -56,9 +48,8 @@ CHANGES = (
         "Use `sys/rotate/root` with an authorised token, and update the runbook.",
         _match_vault_workloads(lambda vault: "seal shamir" if vault.seal == "shamir" else ""),
     ),
-    VendorChange(
+    _change(
         "openbao-images-for-all-architectures",
-        "openbao",
         (2, 6),
         "error",
         "the image for {parts} will not exist: architecture-specific tags are no longer published",
@@ -69,9 +60,8 @@ CHANGES = (
             lambda vault: f"image {vault.image}" if vault.image.endswith(("-amd64", "-arm64")) else ""
         ),
     ),
-    VendorChange(
+    _change(
         "openbao-kms-seal-is-a-plugin",
-        "openbao",
         (2, 7),
         "error",
         "{parts} stays sealed without a plugin: the awskms seal is no longer built in",
@@ -82,8 +72,8 @@ CHANGES = (
         _match_vault_workloads(lambda vault: "seal awskms" if vault.seal == "awskms" else ""),
     ),
     VendorChange(
-        "vault-wants-disable-mlock-said",
         "vault",
+        "vault-wants-disable-mlock-said",
         (1, 20),
         "warning",
         "{parts} will not start unless disable_mlock is set explicitly",

@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.base.distribution import Distribution
 from meshlab.model.components import Workload
-from meshlab.model.failover import REASONS, find_failover_blocker, initial_placement, required_pods
+from meshlab.model.failover import initial_placement, required_pods
+from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, IntervalBuilder
 from meshlab.simulate.layers.faults import FaultTracks, merge_windows, windows_to_track

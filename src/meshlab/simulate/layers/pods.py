@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model.components import Workload
 from meshlab.model.constraints import tolerates
-from meshlab.model.failover import find_failover_blocker
 from meshlab.model.image_names import is_always_pulled
+from meshlab.model.platform.pod_replacement import find_failover_blocker
 from meshlab.model.providers import list_image_nodes
 from meshlab.model.states import State
 from meshlab.model.timeline import Event

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
 from meshlab.base.distribution import Distribution, Estimate
@@ -187,7 +187,7 @@ class Calibration:
             "format": CALIBRATION_FORMAT,
             "cluster": self.cluster,
             "fits": [fit.to_dict() for fit in self.fits],
-            "not_learnt": [{"name": n.name, "reason": n.reason, "place": n.place} for n in self.not_learnt],
+            "not_learnt": [asdict(parameter) for parameter in self.not_learnt],
         }
 
     def to_json(self) -> str:

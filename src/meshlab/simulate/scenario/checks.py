@@ -4,12 +4,12 @@ The horizon is the length of the simulated period.
 """
 
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from meshlab.base.errors import InputError, Problem
-from meshlab.base.messages.suggestions import suggest_names
 from meshlab.base.units import humanize_duration
+from meshlab.model.hints import suggest_or
 from meshlab.model.site_providers import list_site_providers
 from meshlab.model.tables.chain_clients import list_running_clients
 from meshlab.model.topology import Topology
@@ -70,22 +70,20 @@ def check_initial_leaders(scenario: Scenario, topology: Topology) -> Iterator[Sc
     groups = {group.name: group for group in topology.raft_groups}
     for name, machine in scenario.initial.items():
         if name not in groups:
-            yield ScenarioIssue(0, name, f"unknown Raft group {name!r}", _suggest_name(name, groups))
+            yield ScenarioIssue(0, name, f"unknown Raft group {name!r}", suggest_or(name, groups))
         elif machine not in groups[name].voters:
             yield ScenarioIssue(
                 0,
                 name,
                 f"{machine!r} is not a voter of {name}",
-                _suggest_name(machine, groups[name].voters) or f"voters: {', '.join(groups[name].voters)}",
+                suggest_or(machine, groups[name].voters, f"voters: {', '.join(groups[name].voters)}"),
             )
 
 
 def _check_targets(index: int, fault: Fault, topology: Topology) -> Iterator[ScenarioIssue]:
     known_names = dict.fromkeys(component.name for component in (*topology, *topology.providers))
     if fault.kind not in KINDS:
-        yield ScenarioIssue(
-            index, fault.kind, f"unknown fault {fault.kind!r}", _suggest_name(fault.kind, KINDS)
-        )
+        yield ScenarioIssue(index, fault.kind, f"unknown fault {fault.kind!r}", suggest_or(fault.kind, KINDS))
         return
     kind = KINDS[fault.kind]
     for key, option_problem in kind.check_options(fault):
@@ -108,7 +106,7 @@ def _check_targets(index: int, fault: Fault, topology: Topology) -> Iterator[Sce
     unknown_names = [name for name in fault.names if name not in known_names]
     for name in fault.names:
         if name in unknown_names:
-            hint = _suggest_name(name, [*known_names, *clients, *providers])
+            hint = suggest_or(name, [*known_names, *clients, *providers])
             if name == KUBELET:
                 hint = "select a kubelet with machine: MACHINE"
             elif named := [workload.name for workload in topology.workloads if workload.role == name]:
@@ -188,8 +186,3 @@ def _get_conflict_key(fault: Fault) -> tuple[object, ...]:
     if KINDS[fault.kind].stops:
         return ("power", fault.targets, fault.machine)
     return (fault.kind, fault.targets, fault.groups, fault.machine)
-
-
-def _suggest_name(name: str, known_names: Iterable[str]) -> str:
-    suggestions = suggest_names(name, known_names)
-    return f"did you mean {suggestions[0]!r}?" if suggestions else ""

@@ -40,10 +40,7 @@ def dump_fault(fault: Fault) -> dict[str, Any]:
 
 
 def _dump_target(fault: Fault) -> Any:
-    if fault.kind in (
-        "degrade",
-        "narrow",
-    ):  # These take two endpoints, not two groups. "narrow" reduces the MTU.
+    if fault.kind in ("degrade", "narrow"):  # These take two endpoints, not two groups.
         return [group[0] for group in fault.groups]
     if len(fault.targets) > 1:
         return list(fault.targets)

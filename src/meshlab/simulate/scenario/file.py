@@ -15,12 +15,11 @@ from typing import TYPE_CHECKING, Any, cast
 
 from meshlab.base.errors import InputError, Problem
 from meshlab.base.formats import check_format
-from meshlab.base.messages.suggestions import suggest_names
 from meshlab.base.parsing import YAML_LIMITS, parse_yaml, read_text
 from meshlab.base.parsing.invisible import parse_or_name_invisible
-from meshlab.base.units import UnitError, humanize_duration, parse_with_unit
 from meshlab.model.components import Component
 from meshlab.model.data_files import data_file
+from meshlab.model.hints import suggest_or
 from meshlab.model.network.internet import expand_uplink_name
 from meshlab.model.spec.bundled import file_or_bundled
 from meshlab.model.topology import Topology
@@ -31,6 +30,7 @@ from meshlab.simulate.scenario.checks import (
     check_initial_leaders,
     check_scenario,
 )
+from meshlab.simulate.scenario.kinds.interface import FaultEntry
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.simulate.scenario.scenario import FOREVER, Fault, Scenario
 from meshlab.simulate.scenario.selectors import InvalidSelector, NoMatch, is_selector, select
@@ -149,7 +149,7 @@ class _ScenarioParser:
         if "meshlab" in root and check_format("scenario", root["meshlab"], self.file, line) is None:
             self.add_problem(("meshlab",), "unknown scenario format", "write `meshlab: v1`")
         self._check_keys(root, _TOP_LEVEL_KEYS, ())
-        horizon = self.parse_duration(root, "horizon", ()) if "horizon" in root else 0.0
+        horizon = self._open_entry(root, ()).duration("horizon")
         if "horizon" not in root:
             self.add_problem(
                 (), "'horizon' is missing in the scenario", "add the time to simulate, as in horizon: 30m"
@@ -243,11 +243,12 @@ class _ScenarioParser:
         self._check_keys(item, _FAULT_KEYS[kind], path)
         if "at" not in item:
             self.add_problem(path, "'at' is missing in the fault", "add a start time such as at: 5m")
-        at = self.parse_duration(item, "at", path) if "at" in item else 0.0
-        lasts = self.parse_duration(item, "for", path) if "for" in item else FOREVER
+        entry = self._open_entry(item, path)
+        at = entry.duration("at")
+        lasts = entry.duration("for", FOREVER)
         if "for" in item and lasts == 0 and len(self.problems) == problem_count:
             self.add_problem((*path, "for"), "the fault's duration is zero", "increase `for` or omit it")
-        stagger = self.parse_duration(item, "stagger", path) if "stagger" in item else 0.0
+        stagger = entry.duration("stagger")
         keys = [key for key in (kind, "machine") if key in item]  # Those whose values may be selectors.
         if KINDS[kind].takes_all_targets:
             item = {**item, kind: item[kind] if isinstance(item[kind], list) else [item[kind]]}
@@ -260,54 +261,20 @@ class _ScenarioParser:
         faults: list[Fault] = []
         for values in product(*(self._select(item[key], (*path, key)) for key in keys)):
             resolved = {**item, **dict(zip(keys, values, strict=True))}
-            fields = KINDS[kind].read(_YamlFaultEntry(resolved, path, self))
+            fields = KINDS[kind].read(self._open_entry(resolved, path))
             if fields is None or len(self.problems) > problem_count:
                 return []
             defaults: dict[str, Any] = {"kind": kind, "at": at + len(faults) * stagger, "lasts": lasts}
             faults.append(Fault(**(defaults | fields)))
         return faults
 
-    def parse_duration(self, item: dict[str, Any], key: str, path: _Path) -> float:
-        value = item[key]
-        try:
-            seconds = parse_with_unit(
-                value if isinstance(value, (int, float)) else str(value).lstrip("+ "), "duration"
-            )
-        except UnitError as error:
-            self.add_problem((*path, key), f"{key}: {error}", "")
-            return 0.0
-        if seconds < 0:
-            self.add_problem(
-                (*path, key),
-                f"{key} is negative: {value!r}",
-                f"write for example {humanize_duration(-seconds)}",
-            )
-            return 0.0
-        return seconds
-
-    def parse_fraction(self, item: dict[str, Any], key: str, path: _Path) -> float:
-        value = item[key]
-        try:
-            share = parse_with_unit(value if isinstance(value, (int, float)) else str(value), "share")
-        except UnitError as error:
-            self.add_problem((*path, key), f"{key}: {error}", "")
-            return 0.0
-        if not 0 <= share <= 1:
-            self.add_problem(
-                (*path, key), f"{key} must be between 0 and 1, got {value!r}", "write for example 2%"
-            )
-            return 0.0
-        return share
+    def _open_entry(self, values: dict[str, Any], path: _Path) -> FaultEntry:
+        return FaultEntry(values, path, self.add_problem)
 
     def _check_keys(self, item: dict[str, Any], valid_keys: Any, path: _Path) -> None:
         for key in item:
             if key not in valid_keys:
-                suggestions = suggest_names(str(key), valid_keys)
-                hint = (
-                    f"did you mean {suggestions[0]!r}?"
-                    if suggestions
-                    else f"valid keys: {', '.join(valid_keys)}"
-                )
+                hint = suggest_or(str(key), valid_keys, f"valid keys: {', '.join(valid_keys)}")
                 self.add_problem((*path, key), f"unknown key {str(key)[:60]!r}", hint)
 
     def add_problem(self, path: _Path, message: str, hint: str) -> None:
@@ -316,21 +283,3 @@ class _ScenarioParser:
 
     def _add_issue(self, issue: ScenarioIssue, path: _Path) -> None:
         self.add_problem((*path, issue.key) if issue.key else path, issue.message, issue.hint)
-
-
-class _YamlFaultEntry:
-    """The `FaultEntry` implementation that the parser passes to `FaultKind.read`."""
-
-    def __init__(self, values: dict[str, Any], path: _Path, parser: _ScenarioParser) -> None:
-        self.values = values
-        self._path = path
-        self._parser = parser
-
-    def duration(self, key: str) -> float:
-        return self._parser.parse_duration(self.values, key, self._path)
-
-    def share(self, key: str) -> float:
-        return self._parser.parse_fraction(self.values, key, self._path)
-
-    def problem(self, key: str, message: str, hint: str = "") -> None:
-        self._parser.add_problem((*self._path, key) if key else self._path, message, hint)

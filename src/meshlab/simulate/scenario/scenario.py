@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from numbers import Real
 from types import MappingProxyType
@@ -12,7 +12,7 @@ from meshlab.base.errors import CallError, InputError
 from meshlab.base.units import Dimension, UnitError, humanize_duration, parse_with_unit
 from meshlab.model.components import Component
 from meshlab.model.topology import Topology
-from meshlab.simulate.scenario.kinds.interface import INTERNET, KUBELET, Effects
+from meshlab.simulate.scenario.kinds.interface import INTERNET, KUBELET, Effects, FaultArguments
 from meshlab.simulate.scenario.kinds.table import KINDS
 
 FOREVER = math.inf
@@ -58,7 +58,7 @@ def _to_names(value: object) -> tuple[str, ...]:
 
 
 @dataclass(frozen=True)
-class Fault:
+class Fault(FaultArguments):
     """One fault in a `Scenario`. Usually built with a class method such as `Fault.fail`.
 
     Parameters
@@ -96,23 +96,6 @@ class Fault:
     >>> Fault.fail("master-1", at="5m", lasts="10m").until
     900.0
     """
-
-    kind: str
-    at: float
-    targets: tuple[str, ...] = ()
-    lasts: float = FOREVER
-    groups: tuple[tuple[str, ...], ...] = ()
-    direction: Literal["both", "forward"] = "both"
-    latency: float = 0.0
-    loss: float = 0.0
-    machine: str = ""
-    rewind_s: float = 0.0
-    timeout: float = FOREVER
-    on_timeout: Literal["stop", "reboot"] = "stop"
-    parallel: int = 1
-    delay: float = 0.0
-    times: float = 1.0
-    share: float = 0.0
 
     def __post_init__(self) -> None:
         """Convert values with units to numbers, and components to their names."""
@@ -255,21 +238,10 @@ class Fault:
         delay: Time = 0.0,
     ) -> Fault:
         """Like `rolling_reboot`, but each machine first installs a Talos image."""
-        return cls._create(
-            "rolling-upgrade",
-            at,
-            targets,
-            0.0,
-            timeout=timeout,
-            on_timeout=on_timeout,
-            parallel=parallel,
-            delay=delay,
+        reboot = cls.rolling_reboot(
+            *targets, at=at, parallel=parallel, timeout=timeout, on_timeout=on_timeout, delay=delay
         )
-
-    @property
-    def until(self) -> float:
-        """The time at which the fault ends, in seconds."""
-        return self.at + self.lasts
+        return replace(reboot, kind="rolling-upgrade")
 
     @property
     def names(self) -> tuple[str, ...]:

@@ -13,7 +13,7 @@ from meshlab.model.components.workload import MAX_EXTRA_PORTS, Arguments
 from meshlab.model.profiles.clients import find_snapshot_source
 from meshlab.model.profiles.options import OPTION_PATTERN, OptionValue, get_key
 from meshlab.model.spec.schemas.base import SpecModel
-from meshlab.model.spec.schemas.values import Duration, Frequency, Prefix
+from meshlab.model.spec.schemas.values import Duration, Frequency, Prefix, wrap_in_list
 
 ARGUMENT_KEYS = ("args", "consensus-args")
 _DIGEST_LENGTHS = {"md5": 32, "sha256": 64}
@@ -106,10 +106,6 @@ def _check_files(files: tuple[str, ...]) -> tuple[str, ...]:
     return files
 
 
-def _wrap_in_list(value: Any) -> Any:
-    return [value] if isinstance(value, str) else value
-
-
 def _check_url(url: str) -> str:
     """Errors do not quote the URL, which can contain a password."""
     try:
@@ -141,7 +137,7 @@ ArgumentMap = Annotated[
     PlainValidator(_parse_arguments),
     WithJsonSchema({"type": "object", "additionalProperties": {"type": [*_SCALAR_TYPES, "array"]}}),
 ]
-Files = Annotated[tuple[str, ...], BeforeValidator(_wrap_in_list), AfterValidator(_check_files)]
+Files = Annotated[tuple[str, ...], BeforeValidator(wrap_in_list), AfterValidator(_check_files)]
 RequestRate = Annotated[float, Field(ge=0, le=1e12, strict=True, allow_inf_nan=False)]
 
 
@@ -172,7 +168,7 @@ class ProxySpec(SpecModel):
 
 class ExposureSpec(SpecModel):
     type: Literal["NodePort", "LoadBalancer"] = Field(description="Type of the Service.")
-    sources: Annotated[tuple[Prefix, ...], BeforeValidator(_wrap_in_list)] = Field(
+    sources: Annotated[tuple[Prefix, ...], BeforeValidator(wrap_in_list)] = Field(
         min_length=1, description="Address ranges that may connect, such as 10.50.0.0/24."
     )
     node_port: Annotated[int, Field(ge=30000, le=32758)] | None = Field(

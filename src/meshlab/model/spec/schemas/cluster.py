@@ -1,12 +1,15 @@
 """The schema of a spec file, as pydantic models. `json_schema` exports it for editors."""
 
+import re
 from typing import Annotated, Any, Literal
 
-from pydantic import Field, StringConstraints
+from pydantic import BeforeValidator, ConfigDict, Field, StringConstraints, field_validator, model_validator
 
 from meshlab.base.distribution import Distribution
+from meshlab.base.messages.sanitize import join_names
 from meshlab.model.assumptions.observed import HARDWARE
 from meshlab.model.components import Medium
+from meshlab.model.profiles import CHAINS
 from meshlab.model.releases import get_default_version
 from meshlab.model.spec.schemas.backups import BackupsSpec
 from meshlab.model.spec.schemas.base import Name, SpecModel
@@ -14,7 +17,6 @@ from meshlab.model.spec.schemas.component import ComponentSpec
 from meshlab.model.spec.schemas.constraints import (
     MAX_PODS,
 )
-from meshlab.model.spec.schemas.monitoring import MonitoringSpec
 from meshlab.model.spec.schemas.offers import Offers
 from meshlab.model.spec.schemas.profiles import ProfileSpec
 from meshlab.model.spec.schemas.provisioning_values import (
@@ -33,8 +35,6 @@ from meshlab.model.spec.schemas.scheduling_values import (
     Table,
     Taint,
 )
-from meshlab.model.spec.schemas.usage import UsageList
-from meshlab.model.spec.schemas.users import UserGroupSpec
 from meshlab.model.spec.schemas.values import (
     Address,
     Duration,
@@ -45,10 +45,85 @@ from meshlab.model.spec.schemas.values import (
     Rate,
     Share,
     Size,
+    Usd,
+    wrap_in_list,
 )
 from meshlab.model.spec.schemas.workloads import ApplicationSpec, WorkloadSpec
 
+FileName = Annotated[str, StringConstraints(min_length=1)]
+
+
+class MonitoringSpec(SpecModel):
+    """Your Prometheus. The chain clients, Vault and etcd then serve metrics to it."""
+
+    namespace: str = Field(description="The namespace in which Prometheus runs.")
+    labels: LabelMap = Field((), description="The labels by which Prometheus selects monitors and rules.")
+    exporters: tuple[str, ...] = Field(
+        (), description="The chains without metrics of their own for which you run an exporter."
+    )
+
+    @field_validator("namespace")
+    @classmethod
+    def _check_namespace(cls, namespace: str) -> str:
+        if not re.fullmatch(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", namespace):
+            raise ValueError("expected the name of a namespace: at most 63 lowercase letters, digits and '-'")
+        return namespace
+
+    @field_validator("exporters")
+    @classmethod
+    def _check_exporters(cls, roles: tuple[str, ...]) -> tuple[str, ...]:
+        known = [role for role, chain in CHAINS.items() if chain.deployment.exporter]
+        if unknown := [role for role in roles if role not in known]:
+            raise ValueError(f"meshlab knows no exporter for {unknown[0]!r}: list only {join_names(known)}")
+        return roles
+
+
+class UsageSpec(SpecModel):
+    """Measurements. A bare file name is short for `{files: [NAME]}`."""
+
+    files: tuple[FileName, ...] = Field(min_length=1, description="CSV or JSON files, relative to the spec.")
+    measured_on: str = Field("", description="Written by meshlab: the spec before it was edited.")
+    until: Date = Field("", description="`measured-on` is ignored once the files have later samples.")
+    renamed: dict[Name, Name] = Field({}, description="The current names of components of `measured-on`.")
+
+    @model_validator(mode="before")
+    @classmethod
+    def _expand(cls, value: Any) -> Any:
+        return {"files": [value]} if isinstance(value, str) else value
+
+    model_config = ConfigDict(json_schema_extra={"type": ["object", "string"]})
+
+
+UsageList = Annotated[tuple[UsageSpec, ...], BeforeValidator(wrap_in_list)]
+
+
+OPTIONAL_LISTS = (
+    "hosts",
+    "raft-groups",
+    "services",
+    "workloads",
+    "applications",
+    "load-balancers",
+    "groups",
+    "firewalls",
+)
+"""The optional sections that list components. The singular of each is their kind."""
+SINGLE_SECTIONS = ("overlay", "discovery", "orchestrator", "kms", "registry")
+"""The sections that hold one component. Each is named after its kind."""
+
 ObservedValue = Annotated[str, StringConstraints(pattern=rf"^(labels\..+|taints\..+|{'|'.join(HARDWARE)})$")]
+
+
+class UserGroupSpec(SpecModel):
+    name: Name = Field(description="Unique name, such as europe.")
+    share: Share = Field(1.0, description="Its part of each chain's requests, such as 70%.")
+    latency: dict[Name, DurationDistribution] = Field(
+        {}, description="One-way latency to each site, such as {fra: 8ms, ams: 12ms}."
+    )
+    failover: Duration | None = Field(
+        None,
+        description="Time until these users leave a site that has failed; default: 60s to 150s, as with DNS.",
+    )
 
 
 class ZoneSpec(ComponentSpec):
@@ -79,11 +154,8 @@ class SiteSpec(ComponentSpec):
         (), description="Redundant internet connections; default: one for a data centre."
     )
     internet_via: Name | Literal[""] = Field("", description="Site through which internet traffic leaves.")
-    monthly_cost: float | None = Field(
-        None,
-        ge=0,
-        le=1e9,
-        description="Rent for space and power in USD per month, without uplinks and traffic.",
+    monthly_cost: Usd | None = Field(
+        None, description="Rent for space and power in USD per month, without uplinks and traffic."
     )
     included_traffic: Size | None = Field(
         None, description="Outgoing traffic per month in the rent of each hosted server; default: unmetered."
@@ -107,9 +179,7 @@ class DiskSpec(SpecModel):
 class HostSpec(ComponentSpec):
     cores: int = Field(0, ge=0, description="CPU cores.")
     memory: Size = Field(0.0, description="RAM, such as 128GiB.")
-    monthly_cost: float | None = Field(
-        None, ge=0, le=1e9, description="USD per month, including its machines."
-    )
+    monthly_cost: Usd | None = Field(None, description="USD per month, including its machines.")
 
 
 class MachineSpec(ComponentSpec):
@@ -146,14 +216,9 @@ class MachineSpec(ComponentSpec):
     ephemeral_storage: Size = Field(0.0, description="Allocatable amount; default: from the system disk.")
     extended_resources: Resources = Field((), description="Allocatable amounts, such as {nvidia.com/gpu: 2}.")
     max_pods: int = Field(110, ge=0, le=MAX_PODS, description="The kubelet's pod limit.")
-    monthly_cost: float | None = Field(
-        None, ge=0, le=1e9, description="USD per month; overrides the price table."
-    )
-    purchase_cost: float | None = Field(
-        None,
-        ge=0,
-        le=1e9,
-        description="USD, once, to buy the server. `monthly-cost` is then its running cost.",
+    monthly_cost: Usd | None = Field(None, description="USD per month; overrides the price table.")
+    purchase_cost: Usd | None = Field(
+        None, description="USD, once, to buy the server. `monthly-cost` is then its running cost."
     )
     spot: bool = Field(False, description="A spot instance. Provisioning does not request one.")
     not_ready: bool = Field(False, description="The node is NotReady and counts as failed.")
@@ -427,8 +492,6 @@ def json_schema() -> dict[str, Any]:
     schema = Spec.model_json_schema(by_alias=True)
     schema["$schema"] = "https://json-schema.org/draft/2020-12/schema"
     schema["title"] = "meshlab spec"
-    schema["properties"]["profiles"]["type"] = [
-        "array",
-        "string",
-    ]  # `parse` replaces a file name with its list.
+    # `parse` replaces a file name with its list.
+    schema["properties"]["profiles"]["type"] = ["array", "string"]
     return schema

@@ -10,7 +10,7 @@ from pydantic import BeforeValidator, ConfigDict, Field, WrapValidator, field_va
 
 from meshlab.model.components.offers import Offer
 from meshlab.model.spec.schemas.base import Name, SpecModel
-from meshlab.model.spec.schemas.values import Duration, Rate, Size
+from meshlab.model.spec.schemas.values import Duration, Rate, Size, Usd
 
 _REPEATED_DISK_PATTERN = re.compile(r"([1-9]\d?)\s*[x\u00d7*]\s*(.+)", re.IGNORECASE)
 
@@ -52,8 +52,8 @@ class OfferSpec(SpecModel):
     network_rate: Rate = Field(0.0, description="Network bandwidth, such as 10Gbps.")
     monthly_cost: float = Field(ge=0, le=1e9, description="USD per month, with space, power and port.")
     setup_cost: float = Field(0.0, ge=0, le=1e9, description="USD, once.")
-    purchase_cost: float | None = Field(
-        None, ge=0, le=1e9, description="USD, once, to buy the server. Without it, the server is rented."
+    purchase_cost: Usd | None = Field(
+        None, description="USD, once, to buy the server. Without it, the server is rented."
     )
     delivery: Duration | None = Field(None, description="Time from order to delivery, such as 1d.")
 

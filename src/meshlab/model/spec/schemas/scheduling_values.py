@@ -1,14 +1,12 @@
 """Spec values for scheduling: CPU quantities, labels, selectors, taints, host ports and pod counts."""
 
 import re
-from collections.abc import Callable
 from datetime import date
 from typing import Annotated, Any
 
-from pydantic import BeforeValidator, WithJsonSchema
-
 from meshlab.base.units import parse_kubernetes_quantity
 from meshlab.model.constraints import Labels, parse_selector, parse_taint
+from meshlab.model.spec.schemas.values import make_annotations
 
 _LABEL_KEY_PATTERN = re.compile(r"[A-Za-z0-9][\w./-]{0,316}", re.ASCII)
 _BUILTIN_RESOURCE_KEYS = {
@@ -19,13 +17,6 @@ _BUILTIN_RESOURCE_KEYS = {
 }
 
 _TABLE_FORMS = "expected a file name or a list of rows, each a mapping from column to value"
-
-
-def _make_annotations(
-    convert: Callable[[Any], Any], description: str, *types: str
-) -> tuple[BeforeValidator, WithJsonSchema]:
-    """Return the metadata of an `Annotated` type: its parser, and its JSON schema with these JSON `types`."""
-    return BeforeValidator(convert), WithJsonSchema({"type": list(types), "description": description})
 
 
 def _parse_amount(value: Any) -> float:
@@ -140,26 +131,26 @@ def _parse_row(row: Any) -> Labels:
 
 
 Cores = Annotated[
-    float, *_make_annotations(_parse_amount, "CPU cores, for example 2 or 500m", "number", "string")
+    float, *make_annotations(_parse_amount, "CPU cores, for example 2 or 500m", "number", "string")
 ]
-Date = Annotated[str, *_make_annotations(_parse_date, "a date such as 2027-12-31", "string")]
-LabelKey = Annotated[str, *_make_annotations(_parse_label_key, "a label key", "string")]
-LabelMap = Annotated[Labels, *_make_annotations(_parse_labels, "labels by key", "object")]
-Sources = Annotated[Labels, *_make_annotations(_parse_sources, "sources by dependency", "object")]
-ReplicaNames = Annotated[Labels, *_make_annotations(_parse_replica_names, "names by machine", "object")]
+Date = Annotated[str, *make_annotations(_parse_date, "a date such as 2027-12-31", "string")]
+LabelKey = Annotated[str, *make_annotations(_parse_label_key, "a label key", "string")]
+LabelMap = Annotated[Labels, *make_annotations(_parse_labels, "labels by key", "object")]
+Sources = Annotated[Labels, *make_annotations(_parse_sources, "sources by dependency", "object")]
+ReplicaNames = Annotated[Labels, *make_annotations(_parse_replica_names, "names by machine", "object")]
 Resources = Annotated[
-    tuple[tuple[str, float], ...], *_make_annotations(_parse_resources, "quantities by name", "object")
+    tuple[tuple[str, float], ...], *make_annotations(_parse_resources, "quantities by name", "object")
 ]
-Selector = Annotated[str, *_make_annotations(_validate_selector, "a label selector", "string", "object")]
-Taint = Annotated[str, *_make_annotations(_validate_taint, "key=value:effect", "string")]
-Toleration = Annotated[str, *_make_annotations(_validate_toleration, "key[=value][:effect]", "string")]
+Selector = Annotated[str, *make_annotations(_validate_selector, "a label selector", "string", "object")]
+Taint = Annotated[str, *make_annotations(_validate_taint, "key=value:effect", "string")]
+Toleration = Annotated[str, *make_annotations(_validate_toleration, "key[=value][:effect]", "string")]
 HostPort = Annotated[
-    str, *_make_annotations(_parse_host_port, "a port such as 443 or 53/udp", "integer", "string")
+    str, *make_annotations(_parse_host_port, "a port such as 443 or 53/udp", "integer", "string")
 ]
 PodCount = Annotated[
-    int | str, *_make_annotations(_parse_pod_count, "a number of pods or a percentage", "integer", "string")
+    int | str, *make_annotations(_parse_pod_count, "a number of pods or a percentage", "integer", "string")
 ]
 Table = Annotated[
     str | tuple[str | Labels, ...],
-    *_make_annotations(_parse_table, "a CSV file or a list of rows", "string", "array"),
+    *make_annotations(_parse_table, "a CSV file or a list of rows", "string", "array"),
 ]

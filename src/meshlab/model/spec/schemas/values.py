@@ -2,10 +2,11 @@
 
 import ipaddress
 import math
+from collections.abc import Callable
 from statistics import NormalDist
 from typing import Annotated, Any
 
-from pydantic import BeforeValidator, WithJsonSchema
+from pydantic import BeforeValidator, Field, WithJsonSchema
 
 from meshlab.base.distribution import Distribution
 from meshlab.base.units import EXAMPLES, Dimension, UnitError, parse_with_unit
@@ -29,6 +30,17 @@ def _check_range(parsed: float, value: Any, dimension: Dimension) -> float:
     return parsed
 
 
+def make_annotations(
+    convert: Callable[[Any], Any], description: str, *types: str
+) -> tuple[BeforeValidator, WithJsonSchema]:
+    """Return the metadata of an `Annotated` type: its parser, and its JSON schema with these JSON `types`."""
+    return BeforeValidator(convert), WithJsonSchema({"type": list(types), "description": description})
+
+
+def wrap_in_list(value: Any) -> Any:
+    return [value] if isinstance(value, str) else value
+
+
 def _make_quantity_annotations(dimension: Dimension) -> tuple[BeforeValidator, WithJsonSchema]:
     def convert(value: Any) -> float:
         if not isinstance(value, (str, int, float)):
@@ -39,11 +51,7 @@ def _make_quantity_annotations(dimension: Dimension) -> tuple[BeforeValidator, W
             parse_with_unit(f"{value}B" if has_binary_suffix else value, dimension), value, dimension
         )
 
-    schema = {
-        "type": ["string", "number"],
-        "description": f"a {dimension}, for example {EXAMPLES[dimension]}",
-    }
-    return BeforeValidator(convert), WithJsonSchema(schema)
+    return make_annotations(convert, f"a {dimension}, for example {EXAMPLES[dimension]}", "string", "number")
 
 
 Duration = Annotated[float, *_make_quantity_annotations("duration")]
@@ -51,6 +59,7 @@ Rate = Annotated[float, *_make_quantity_annotations("rate")]
 Size = Annotated[float, *_make_quantity_annotations("size")]
 Share = Annotated[float, *_make_quantity_annotations("share")]
 Frequency = Annotated[float, *_make_quantity_annotations("frequency")]
+Usd = Annotated[float, Field(ge=0, le=1e9)]
 
 _DISTRIBUTIONS_BY_KEYS = {
     frozenset({"median", "sigma"}): "lognormal",
@@ -198,7 +207,5 @@ def _parse_ports(value: Any) -> tuple[int, int]:
 
 
 Ports = Annotated[
-    tuple[int, int],
-    BeforeValidator(_parse_ports),
-    WithJsonSchema({"type": ["string", "integer"], "description": "a port or a range like 2379-2380"}),
+    tuple[int, int], *make_annotations(_parse_ports, "a port or a range like 2379-2380", "string", "integer")
 ]

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
-from pydantic import Field, field_validator
+from pydantic import BeforeValidator, Field, WithJsonSchema, field_validator
 
+from meshlab.base.units import parse_kubernetes_quantity
 from meshlab.model.components import Controller
 from meshlab.model.components.workload import AbandonedRequests, Connections, Queueing, Survives
-from meshlab.model.constraints import VolumeType
+from meshlab.model.constraints import ContainerType, RequestRuleType, VolumeType
 from meshlab.model.profiles import PROFILES
 from meshlab.model.profiles.table import list_node_modes
 from meshlab.model.spec.schemas.base import Name, SpecModel
@@ -34,7 +35,6 @@ from meshlab.model.spec.schemas.profiles import MAX_VOLUME_REPLICAS
 from meshlab.model.spec.schemas.provisioning_values import (
     Image,
 )
-from meshlab.model.spec.schemas.resources import ContainerSpec, RequestRuleSpec
 from meshlab.model.spec.schemas.scheduling_values import (
     Cores,
     Date,
@@ -52,6 +52,7 @@ from meshlab.model.spec.schemas.values import (
     Frequency,
     Share,
     Size,
+    wrap_in_list,
 )
 
 if TYPE_CHECKING:
@@ -60,6 +61,41 @@ if TYPE_CHECKING:
 else:
     Role = Literal[*PROFILES]
     NodeMode = Literal[*list_node_modes(), ""]
+
+
+def _validate_quantity(value: Any) -> str:
+    amount = parse_kubernetes_quantity(value)
+    if amount is None or not 0 <= amount <= 2.0**60:
+        raise ValueError(f"expected a Kubernetes quantity such as 500m or 2Gi, got {str(value)[:80]!r}")
+    return str(value)
+
+
+Quantity = Annotated[str, BeforeValidator(_validate_quantity), WithJsonSchema({"type": ["number", "string"]})]
+
+
+class ContainerSpec(SpecModel):
+    name: str = Field(description="Container name.")
+    cores: Cores = Field(0.0, description="CPU request.")
+    memory: Size = Field(0.0, description="Memory request.")
+    cpu_limit: Cores = Field(0.0, description="CPU limit; 0: none.")
+    memory_limit: Size = Field(0.0, description="Memory limit; 0: none.")
+    type: ContainerType = Field(
+        "app", description="`sidecar` is a native sidecar; `pod` holds pod-level resources."
+    )
+    injected: bool = Field(False, description="It is in the pods, but not in their template.")
+    oom_killed: bool = Field(False, description="It was last terminated for lack of memory.")
+
+
+class RequestRuleSpec(SpecModel):
+    type: RequestRuleType = Field(description="How it restricts right-sizing.")
+    source: str = Field(description="The object or setting, such as LimitRange/defaults.")
+    resource: str = Field("", description="`cpu`, `memory`, or a quota's key such as `limits.cpu`.")
+    container: str = Field("", description="The container that an autoscaler measures; default: all.")
+    min: Quantity = Field("", description="A LimitRange's minimum.")
+    max: Quantity = Field("", description="A LimitRange's maximum, or a quota's hard limit.")
+    max_ratio: Quantity = Field("", description="A LimitRange's `maxLimitRequestRatio`.")
+    used: Quantity = Field("", description="The used part of a quota.")
+    surge: bool = Field(False, description="A rollout needs quota for one more pod.")
 
 
 class VolumeSpec(SpecModel):
@@ -138,10 +174,7 @@ class ApplicationSpec(ComponentSpec):
     )
     request_rules: tuple[RequestRuleSpec, ...] = Field((), description="What right-sizing must respect.")
 
-    @field_validator("affinity", "anti_affinity", "spread", mode="before")
-    @classmethod
-    def _wrap_in_list(cls, value: Any) -> Any:
-        return [value] if isinstance(value, str) else value
+    _wrap_terms = field_validator("affinity", "anti_affinity", "spread", mode="before")(wrap_in_list)
 
 
 class WorkloadSpec(ApplicationSpec):

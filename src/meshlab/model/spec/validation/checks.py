@@ -13,16 +13,15 @@ from itertools import combinations
 
 from meshlab.base.errors import Problem
 from meshlab.base.messages.sanitize import format_count
-from meshlab.base.messages.suggestions import suggest_names
+from meshlab.model.hints import suggest_or
 from meshlab.model.profiles import is_managed_role
 from meshlab.model.spec.build import default_link_name
-from meshlab.model.spec.schemas.cluster import LinkSpec, Spec
+from meshlab.model.spec.schemas.cluster import OPTIONAL_LISTS, SINGLE_SECTIONS, LinkSpec, Spec
 from meshlab.model.spec.schemas.component import ComponentSpec
 from meshlab.model.spec.schemas.offers import OfferSpec
 from meshlab.model.spec.validation import value_checks, workload_checks
-from meshlab.model.spec.validation.placeholders import PlaceholderPaths
 from meshlab.model.spec.validation.source_map import KeyPath
-from meshlab.model.spec.validation.violation import SpecViolation
+from meshlab.model.spec.validation.violation import PlaceholderPaths, SpecViolation
 
 _PLACEHOLDER_NAME_PATTERN = re.compile(r"unnamed\.part\.\d+")
 """The names that error recovery substitutes for missing or invalid ones."""
@@ -65,27 +64,12 @@ def _iter_components(spec: Spec) -> Iterator[tuple[KeyPath, ComponentSpec, str]]
         yield ("machines", i), machine, "machine"
     for i, link in enumerate(spec.links):
         yield ("links", i), link, "link"
-    for key, component in (
-        ("overlay", spec.overlay),
-        ("discovery", spec.discovery),
-        ("orchestrator", spec.orchestrator),
-        ("kms", spec.kms),
-        ("registry", spec.registry),
-    ):
-        if component:
+    for key in SINGLE_SECTIONS:
+        if component := getattr(spec, key):
             yield (key,), component, key
-    for key, entries in (
-        ("hosts", spec.hosts),
-        ("raft-groups", spec.raft_groups),
-        ("services", spec.services),
-        ("workloads", spec.workloads),
-        ("applications", spec.applications),
-        ("load-balancers", spec.load_balancers),
-        ("groups", spec.groups),
-        ("firewalls", spec.firewalls),
-    ):
-        for i, entry in enumerate(entries):
-            yield (key, i), entry, key[:-1]  # The kind is the singular of the section name.
+    for key in OPTIONAL_LISTS:
+        for i, entry in enumerate(getattr(spec, key.replace("-", "_"))):
+            yield (key, i), entry, key.removesuffix("s")
 
 
 def _iter_names(spec: Spec) -> Iterator[tuple[KeyPath, str, str]]:
@@ -95,21 +79,6 @@ def _iter_names(spec: Spec) -> Iterator[tuple[KeyPath, str, str]]:
             yield path, component.name or default_link_name(*component.between), kind
         else:
             yield (*path, "name"), component.name, kind
-
-
-_OPTIONAL_SECTIONS = {
-    "host": "hosts",
-    "overlay": "overlay",
-    "discovery": "discovery",
-    "orchestrator": "orchestrator",
-    "raft-group": "raft-groups",
-    "service": "services",
-    "workload": "workloads",
-    "application": "applications",
-    "load-balancer": "load-balancers",
-    "group": "groups",
-    "firewall": "firewalls",
-}
 
 
 def check_unique_names(spec: Spec) -> Iterator[SpecViolation]:
@@ -143,7 +112,8 @@ def check_references(spec: Spec) -> Iterator[SpecViolation]:
     kinds_with_duplicates = {
         kind for name_kinds in kinds_by_name.values() if len(name_kinds) > 1 for kind in name_kinds
     }
-    sections: dict[str, list[KeyPath]] = {kind: [(section,)] for kind, section in _OPTIONAL_SECTIONS.items()}
+    optional = (*OPTIONAL_LISTS, "overlay", "discovery", "orchestrator")
+    sections: dict[str, list[KeyPath]] = {key.removesuffix("s"): [(key,)] for key in optional}
     paths_by_kind = sections | name_paths
     all_paths = tuple(path for paths in paths_by_kind.values() for path in paths)
 
@@ -156,12 +126,8 @@ def check_references(spec: Spec) -> Iterator[SpecViolation]:
             ]
             if kinds_with_duplicates & set(allowed_kinds):
                 return  # A duplicate name, reported separately, may be a typo for this one.
-            suggestions = suggest_names(name, candidate_names or list(kinds_by_name))
-            hint = (
-                f"did you mean {suggestions[0]!r}?"
-                if suggestions
-                else f"known: {', '.join(candidate_names[:20]) or 'none'}"
-            )
+            known = f"known: {', '.join(candidate_names[:20]) or 'none'}"
+            hint = suggest_or(name, candidate_names or kinds_by_name, known)
             related_paths = tuple(p for kind in allowed_kinds for p in paths_by_kind.get(kind, []))
             yield SpecViolation(path, f"unknown {' or '.join(allowed_kinds)} {name!r}", hint, related_paths)
         elif not set(kinds_by_name[name]) & set(allowed_kinds):
@@ -222,13 +188,8 @@ def check_references(spec: Spec) -> Iterator[SpecViolation]:
     for i, edge in enumerate(spec.drawn):
         for key, name in (("source", edge.source), ("target", edge.target)):
             if name not in kinds_by_name:
-                suggestions = suggest_names(name, list(kinds_by_name))
-                yield SpecViolation(
-                    ("drawn", i, key),
-                    f"unknown component {name!r}",
-                    f"did you mean {suggestions[0]!r}?" if suggestions else "",
-                    all_paths,
-                )
+                hint = suggest_or(name, kinds_by_name)
+                yield SpecViolation(("drawn", i, key), f"unknown component {name!r}", hint, all_paths)
 
 
 def check_machine_locations(spec: Spec) -> Iterator[SpecViolation]:

@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Any, get_args, get_origin
 
 from meshlab.base.errors import Problem
 from meshlab.base.messages.suggestions import suggest_names
-from meshlab.model.spec.schemas.cluster import Spec
-from meshlab.model.spec.validation.placeholders import PlaceholderPaths
+from meshlab.model.hints import suggest_or
+from meshlab.model.spec.schemas.cluster import OPTIONAL_LISTS, Spec
 from meshlab.model.spec.validation.source_map import KeyPath, YamlSourceMap
+from meshlab.model.spec.validation.violation import PlaceholderPaths
 from meshlab.model.spec.validation.workload_checks import CHAIN_KEYS
 
 if TYPE_CHECKING:
@@ -218,13 +219,9 @@ def explain_schema_error(detail: Any, path: KeyPath) -> tuple[str, str]:
         case "literal_error":
             expected = str(detail["ctx"]["expected"])
             options = expected.replace("'", "").replace(" or ", ", ").split(", ")
-            suggestions = suggest_names(str(value), options)
             is_workload_role = path[:1] == ("workloads",) and path[-1] == "role"
             hint = "list other workloads under `applications`, without a role" if is_workload_role else ""
-            return (
-                f"{label}: {value!r} is not one of {expected}",
-                f"did you mean {suggestions[0]!r}?" if suggestions else hint,
-            )
+            return f"{label}: {value!r} is not one of {expected}", suggest_or(str(value), options, hint)
         case "value_error":
             return f"{label}: {detail['ctx']['error']!s}", ""
         case "string_pattern_mismatch":
@@ -258,24 +255,11 @@ def _suggest_mapping(path: KeyPath) -> str:
 def _format_path(path: KeyPath) -> str:
     """Shorten a path for a message that already has a line number: ``disks.size``, ``voters``, ``this machine``."""
     words = [str(part) for part in path if not isinstance(part, int)]
-    if len(words) > 1 and words[0] in ("sites", "machines", "links", *_LIST_SECTIONS):
+    if len(words) > 1 and words[0] in ("sites", "machines", "links", "drawn", *OPTIONAL_LISTS):
         return ".".join(words[1:])
     if len(words) == 1 and isinstance(path[-1], int):
         return f"this {words[0].rstrip('s')}"
     return ".".join(words)
-
-
-_LIST_SECTIONS = (
-    "hosts",
-    "raft-groups",
-    "services",
-    "workloads",
-    "applications",
-    "load-balancers",
-    "groups",
-    "firewalls",
-    "drawn",
-)
 
 
 def _get_at_path(data: Any, path: KeyPath) -> Any:

@@ -20,16 +20,12 @@ class YamlSourceMap:
         node = self._root
         position = (1, 1)
         for key in path:
-            key_position = _get_key_position(node, key)
-            if key_position is None:
+            places = getattr(node, "places", {})
+            if key not in places:
                 break
-            position = key_position
+            position = places[key]
             try:
                 node = node[key]
             except KeyError, IndexError, TypeError:
                 break
         return position
-
-
-def _get_key_position(node: Any, key: str | int) -> tuple[int, int] | None:
-    return getattr(node, "places", {}).get(key)

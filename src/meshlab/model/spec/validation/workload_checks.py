@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator
 from meshlab.base.messages.suggestions import suggest_names
 from meshlab.model.constraints import TOPOLOGY_KEYS
 from meshlab.model.data_files import read_bundled_csv
+from meshlab.model.hints import suggest_or
 from meshlab.model.platform.platform import WORKERS
 from meshlab.model.platform.profiles import NO_SOFTWARE, load_bundled_profiles
 from meshlab.model.profiles import CHAINS
@@ -210,23 +211,13 @@ def check_topology_keys(spec: Spec) -> Iterator[SpecViolation]:
     """A misspelled short name would be taken for a label that no node has, which disables anti-affinity."""
     known_keys = {*TOPOLOGY_KEYS, *(key for machine in spec.machines for key, _ in machine.labels)}
     for path, workload in iter_workloads(spec):
-        for key, terms in (
-            ("affinity", workload.affinity),
-            ("anti-affinity", workload.anti_affinity),
-            ("spread", workload.spread),
-        ):
-            for term in terms:
+        for key in ("affinity", "anti-affinity", "spread"):
+            for term in getattr(workload, key.replace("-", "_")):
                 name = term.topology
                 if name in known_keys or "/" in name:
                     continue
-                suggestions = ["node"] if name == "hostname" else suggest_names(name, list(TOPOLOGY_KEYS))
-                if suggestions:
-                    yield SpecViolation(
-                        (*path, key),
-                        f"unknown topology {name!r}",
-                        f"did you mean {suggestions[0]!r}?",
-                        ((*path, key),),
-                    )
+                if hint := suggest_or("node" if name == "hostname" else name, TOPOLOGY_KEYS):
+                    yield SpecViolation((*path, key), f"unknown topology {name!r}", hint, ((*path, key),))
 
 
 def check_platform_profiles(spec: Spec) -> Iterator[SpecViolation]:
@@ -251,8 +242,7 @@ def check_platform_profiles(spec: Spec) -> Iterator[SpecViolation]:
             references.append(((*path, "software"), workload.software))
     for path, name in references:
         if name and name not in names and name not in load_bundled_profiles():
-            suggestions = suggest_names(name, [*names, *load_bundled_profiles()])
-            hint = f"did you mean {suggestions[0]!r}?" if suggestions else "define it under `profiles`"
+            hint = suggest_or(name, [*names, *load_bundled_profiles()], "define it under `profiles`")
             yield SpecViolation(path, f"unknown profile {name!r}", hint)
 
 

@@ -11,7 +11,7 @@ that out as text. Three rules keep the round trip exact:
 """
 
 from collections.abc import Mapping
-from dataclasses import fields, replace
+from dataclasses import fields, is_dataclass, replace
 from functools import lru_cache
 from typing import Any
 
@@ -94,41 +94,35 @@ _SIZE_FIELDS = {
 def to_spec_dict(topology: Topology) -> dict[str, Any]:
     """Return the spec as plain data, with its sections in reading order."""
     data: dict[str, Any] = {"meshlab": "v1", "name": topology.name}
-    for key, value in (
-        ("versions", topology.versions),
-        ("networks", topology.networks),
-        ("control-plane", topology.settings),
-    ):
-        settings = dump_fields(value)
-        if settings:
+    sections = {
+        "versions": topology.versions,
+        "networks": topology.networks,
+        "control-plane": topology.settings,
+    }
+    for key, section_values in sections.items():
+        if settings := dump_fields(section_values):
             data[key] = settings
-    for name in ("installer_image", "extensions", "patches"):
-        if option := getattr(topology, name):
-            data[name.replace("_", "-")] = dump_value(name, option)
+    data |= _dump_stated(topology, "installer_image", "extensions", "patches")
     for cls, section in _SECTIONS.items():
         entries = [_dump_component(topology, component) for component in get_stated_components(topology, cls)]
         if entries:
             data[section] = entries[0] if section in _SINGLETON_SECTIONS else entries
-    if topology.monitoring:
-        data["monitoring"] = dump_fields(topology.monitoring)
-    if topology.backups:
-        data["backups"] = dump_fields(topology.backups)
-    if topology.drawn:
-        data["drawn"] = [dump_fields(edge) for edge in topology.drawn]
+    data |= _dump_stated(topology, "monitoring", "backups", "drawn")
     if topology.users:
         data["users"] = [_dump_users(topology, group) for group in topology.users]
-    if topology.demand:
-        data["demand"] = [dump_fields(step) for step in topology.demand]
+    data |= _dump_stated(topology, "demand")
     for key, table in vars(topology.tables).items():
         if table:  # Each is one file name, or a list of file names and rows.
             data[key] = table if isinstance(table, str) else [_dump_input(item) for item in table]
     if topology.profiles:
         data["profiles"] = [dump_profile(profile) for profile in topology.profiles]
-    if topology.accepted_risks:
-        data["accepted-risks"] = [dump_fields(risk) for risk in topology.accepted_risks]
-    if topology.left_out:
-        data["left-out"] = list(topology.left_out)
-    return data
+    return data | _dump_stated(topology, "accepted_risks", "left_out")
+
+
+def _dump_stated(topology: Topology, *names: str) -> dict[str, Any]:
+    """Return those of some top-level fields that are not empty."""
+    values = {name: getattr(topology, name) for name in names}
+    return {name.replace("_", "-"): dump_value(name, value) for name, value in values.items() if value}
 
 
 def _dump_users(topology: Topology, group: UserGroup) -> dict[str, Any]:
@@ -384,11 +378,11 @@ def dump_value(name: str, value: Any) -> Any:
         return {key: int(amount) if amount == int(amount) else amount for key, amount in value}
     if name in ("args", "consensus_args"):
         return {option: list(item) if isinstance(item, tuple) else item for option, item in value}
-    if name in ("disruption_budget", "expose", "initial_data", "proxy"):
+    if is_dataclass(value):
         return dump_fields(value)
     if name in ("affinity", "anti_affinity", "spread"):
         # A term with only a topology key is written as that key.
         return [term if len(term) > 1 else term["topology"] for term in map(dump_fields, value)]
     if isinstance(value, tuple):
-        return [dump_fields(item) if hasattr(item, "__dataclass_fields__") else item for item in value]
+        return [dump_fields(item) if is_dataclass(item) else item for item in value]
     return value

@@ -14,19 +14,25 @@ from meshlab.simulate.scenario.kinds.interface import (
 )
 
 
+def check_chain(
+    component: Component, topology: Topology, message: str, label: str = "blockchains"
+) -> FaultProblem | None:
+    """Return a problem with this message unless the component is a chain. Its hint lists the chains."""
+    if isinstance(component, Workload) and component.is_blockchain:
+        return None
+    chains = [workload.name for workload in topology.workloads if workload.is_blockchain]
+    return message, f"{label}: {', '.join(chains)}" if chains else "this cluster runs no blockchain"
+
+
 class Halt(FaultKind):
     """A whole blockchain network stops producing blocks. The cluster's own nodes stay healthy."""
 
     name = "halt"
+    description = "the {component} blockchain halts"
 
     def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
-        if isinstance(component, Workload) and component.is_blockchain:
-            return None
-        blockchains = [workload.name for workload in topology.workloads if workload.is_blockchain]
-        return (
-            f"only a blockchain can halt; {component.name!r} is a {component.kind}",
-            f"blockchains: {', '.join(blockchains)}" if blockchains else "this cluster runs no blockchain",
-        )
+        message = f"only a blockchain can halt; {component.name!r} is a {component.kind}"
+        return check_chain(component, topology, message)
 
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         cause = f"the {fault.targets[0]} blockchain halted at {humanize_duration(fault.at)}"
@@ -35,9 +41,6 @@ class Halt(FaultKind):
             if service.data.shares_network(data):
                 for name in service.workload_names:
                     effects.halted.setdefault(name, []).append((fault.at, fault.until, cause))
-
-    def describe(self, fault: FaultArguments) -> str:
-        return f"the {fault.targets[0]} blockchain halts"
 
 
 class Rewind(FaultKind):
@@ -64,13 +67,8 @@ class Rewind(FaultKind):
         return None if fields is None else {**fields, "lasts": 0.0, "rewind_s": item.duration("by")}
 
     def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
-        if isinstance(component, Workload) and component.is_blockchain:
-            return None
-        blockchains = [workload.name for workload in topology.workloads if workload.is_blockchain]
-        return (
-            f"'rewind' applies only to a blockchain node, not to {component.name!r}",
-            f"blockchains: {', '.join(blockchains)}" if blockchains else "this cluster runs no blockchain",
-        )
+        message = f"'rewind' applies only to a blockchain node, not to {component.name!r}"
+        return check_chain(component, topology, message)
 
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         workload = topology.workload(fault.targets[0])

@@ -1,11 +1,12 @@
 """The base class of fault kinds, which parse, validate and apply faults, and its supporting types."""
 
+import math
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, Literal, Protocol
+from typing import Any, ClassVar, Literal
 
-from meshlab.base.units import humanize_duration
+from meshlab.base.units import UnitError, humanize_duration, parse_with_unit
 from meshlab.model.components import Component
 from meshlab.model.topology import Topology
 
@@ -21,60 +22,75 @@ INTERNET = "internet"
 """An endpoint of a degraded path, unless a component has this name."""
 
 
-class FaultArguments(Protocol):
-    """The fields of `scenario.Fault` that a fault kind may read.
+@dataclass(frozen=True)
+class FaultArguments:
+    """The fields of `scenario.Fault`, which describes them."""
 
-    `at`, `lasts` and `until` are its start, duration and end in seconds. `groups` are the sides of a network
-    fault. `rewind_s` is the seconds of blocks that a blockchain node loses.
-    `timeout` to `delay` apply to maintenance, and `times` and `share` to requests.
-    """
+    kind: str
+    at: float
+    targets: tuple[str, ...] = ()
+    lasts: float = math.inf
+    groups: tuple[tuple[str, ...], ...] = ()
+    direction: Literal["both", "forward"] = "both"
+    latency: float = 0.0
+    loss: float = 0.0
+    machine: str = ""
+    rewind_s: float = 0.0
+    timeout: float = math.inf
+    on_timeout: Literal["stop", "reboot"] = "stop"
+    parallel: int = 1
+    delay: float = 0.0
+    times: float = 1.0
+    share: float = 0.0
 
     @property
-    def at(self) -> float: ...
-    @property
-    def lasts(self) -> float: ...
-    @property
-    def until(self) -> float: ...
-    @property
-    def targets(self) -> tuple[str, ...]: ...
-    @property
-    def machine(self) -> str: ...
-    @property
-    def groups(self) -> tuple[tuple[str, ...], ...]: ...
-    @property
-    def direction(self) -> Literal["both", "forward"]: ...
-    @property
-    def latency(self) -> float: ...
-    @property
-    def loss(self) -> float: ...
-    @property
-    def rewind_s(self) -> float: ...
-    @property
-    def timeout(self) -> float: ...
-    @property
-    def on_timeout(self) -> str: ...
-    @property
-    def parallel(self) -> int: ...
-    @property
-    def delay(self) -> float: ...
-    @property
-    def times(self) -> float: ...
-    @property
-    def share(self) -> float: ...
+    def until(self) -> float:
+        """The time at which the fault ends, in seconds."""
+        return self.at + self.lasts
 
 
-class FaultEntry(Protocol):
-    """One entry of a scenario file's fault list.
-
-    `duration` and `share` parse a value as seconds or as a fraction. `problem` records an error with its line
-    number, and parsing continues.
-    """
+@dataclass(frozen=True)
+class FaultEntry:
+    """A mapping at `path` in a scenario file, such as one fault. After a problem with a value, parsing continues."""
 
     values: dict[str, Any]
+    path: tuple[str | int, ...]
+    add_problem: Callable[[tuple[str | int, ...], str, str], None]
 
-    def duration(self, key: str) -> float: ...
-    def share(self, key: str) -> float: ...
-    def problem(self, key: str, message: str, hint: str = "") -> None: ...
+    def duration(self, key: str, default: float = 0.0) -> float:
+        """Return a value in seconds; 0 if it is invalid."""
+        if key not in self.values:
+            return default
+        value = self.values[key]
+        seconds = self._parse(
+            key, value if isinstance(value, int | float) else str(value).lstrip("+ "), "duration"
+        )
+        if seconds < 0:
+            self.problem(
+                key, f"{key} is negative: {value!r}", f"write for example {humanize_duration(-seconds)}"
+            )
+            return 0.0
+        return seconds
+
+    def share(self, key: str) -> float:
+        """Return a value as a fraction; 0 if it is missing or invalid."""
+        value = self.values.get(key, 0.0)
+        share = self._parse(key, value if isinstance(value, int | float) else str(value), "share")
+        if not 0 <= share <= 1:
+            self.problem(key, f"{key} must be between 0 and 1, got {value!r}", "write for example 2%")
+            return 0.0
+        return share
+
+    def _parse(self, key: str, value: str | float, dimension: Literal["duration", "share"]) -> float:
+        try:
+            return parse_with_unit(value, dimension)
+        except UnitError as error:
+            self.problem(key, f"{key}: {error}")
+            return 0.0
+
+    def problem(self, key: str, message: str, hint: str = "") -> None:
+        """Record an error at the line of a key, or without one, of the mapping."""
+        self.add_problem((*self.path, key) if key else self.path, message, hint)
 
 
 @dataclass(frozen=True)
@@ -173,6 +189,8 @@ class FaultKind(ABC):
     """
 
     name: ClassVar[str]
+    description: ClassVar[str]
+    """The template of `describe`. Its `target` is the `component`, or the process of that on a machine."""
     keys: ClassVar[tuple[str, ...]] = ("for",)
     stops: ClassVar[bool] = False
     """Whether the fault stops its target, as a failure or restart does."""
@@ -211,9 +229,9 @@ class FaultKind(ABC):
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         """Add the fault's consequences to `effects`."""
 
-    @abstractmethod
     def describe(self, fault: FaultArguments) -> str:
         """Describe the fault, without its time."""
+        return self.description.format(component=fault.targets[0], target=format_target(fault), fault=fault)
 
     def window(self, fault: FaultArguments, happened: str) -> Window:
         """Return the fault's window. `happened` is a past-tense phrase for its cause, such as "failed"."""

@@ -1,27 +1,19 @@
-"""Faults of machines, their disks and single processes, and the failure of any component.
+"""Faults of machines, their disks, processes and Kubernetes objects, and the failure of any component.
 
 `keys` lists a kind's optional keys in a scenario file. Kinds with `stops` cannot overlap on the same target.
 """
 
 from typing import Any
 
+from meshlab.base.units import humanize_duration
 from meshlab.model.components import (
     Component,
-    Discovery,
+    Firewall,
     Host,
-    Kms,
-    Link,
-    LoadBalancer,
     Machine,
     MachineGroup,
-    Orchestrator,
-    Overlay,
-    RaftGroup,
-    Registry,
     Service,
     Site,
-    Uplink,
-    Workload,
     Zone,
 )
 from meshlab.model.site_providers import list_provider_sites
@@ -34,7 +26,6 @@ from meshlab.simulate.scenario.kinds.interface import (
     FaultKind,
     FaultProblem,
     Window,
-    format_target,
 )
 from meshlab.simulate.scenario.kinds.processes import resolve_process
 
@@ -52,26 +43,6 @@ class MachineFaultKind(FaultKind):
         )
 
 
-_FAILABLE_TYPES = (
-    Site,
-    Zone,
-    Host,
-    LoadBalancer,
-    Machine,
-    MachineGroup,
-    Link,
-    Uplink,
-    Overlay,
-    Discovery,
-    Orchestrator,
-    Kms,
-    Registry,
-    RaftGroup,
-    Service,
-    Workload,
-)
-
-
 class Fail(FaultKind):
     """A component fails and any machines in it lose power. With `machine`, only that process crashes.
 
@@ -79,13 +50,14 @@ class Fail(FaultKind):
     """
 
     name = "fail"
+    description = "{target} fails"
     keys = ("machine", "for")
     stops = True
 
     def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
-        if isinstance(component, _FAILABLE_TYPES):
-            return None
-        return f"a {component.kind} cannot fail: {component.name!r}", ""
+        if isinstance(component, Firewall):
+            return f"a {component.kind} cannot fail: {component.name!r}", ""
+        return None
 
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         window = self.window(fault, "failed")
@@ -111,14 +83,12 @@ class Fail(FaultKind):
                 if zone.site == component.name:
                     effects.failed.setdefault(zone.name, []).append(window)
 
-    def describe(self, fault: FaultArguments) -> str:
-        return f"{format_target(fault)} fails"
-
 
 class Restart(MachineFaultKind):
     """A machine reboots gracefully, or a single process restarts."""
 
     name = "restart"
+    description = "{target} is restarted"
     keys = ("machine",)
     stops = True
 
@@ -135,14 +105,12 @@ class Restart(MachineFaultKind):
         effects.powered_off.setdefault(name, []).append(window)
         effects.clean_stops.setdefault(name, set()).add(fault.at)
 
-    def describe(self, fault: FaultArguments) -> str:
-        return f"{format_target(fault)} is restarted"
-
 
 class Pause(MachineFaultKind):
     """A machine or process freezes, keeping its connections open."""
 
     name = "pause"
+    description = "{target} is paused"
     keys = ("machine", "for")
     stops = True
 
@@ -154,30 +122,60 @@ class Pause(MachineFaultKind):
         else:
             effects.frozen.setdefault(fault.targets[0], []).append(window)
 
-    def describe(self, fault: FaultArguments) -> str:
-        return f"{format_target(fault)} is paused"
-
 
 class LoseDisk(MachineFaultKind):
     """A machine's data disk fails. If the replacement time is not given, it is drawn from the parameters."""
 
     name = "lose-disk"
+    description = "{component} loses its data disk"
 
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         effects.disks.append((fault.targets[0], fault.at, fault.lasts))
-
-    def describe(self, fault: FaultArguments) -> str:
-        return f"{fault.targets[0]} loses its data disk"
 
 
 class StallDisk(MachineFaultKind):
     """Disk writes block on a machine that otherwise keeps running."""
 
     name = "stall-disk"
+    description = "the disks of {component} stall"
 
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         window = self.window(fault, "is blocked on a disk that stalled")
         effects.stalled.setdefault(fault.targets[0], []).append(window)
 
-    def describe(self, fault: FaultArguments) -> str:
-        return f"the disks of {fault.targets[0]} stall"
+
+class DeleteNode(MachineFaultKind):
+    """The Node object of a running machine is deleted. Its pods are deleted about a minute later.
+
+    A kubelet registers only at startup (pkg/kubelet/kubelet_node_status.go), so pods with local volumes cannot
+    be scheduled until it restarts. Static pods and etcd keep running.
+    """
+
+    name = "delete-node"
+    description = "the Node object of {component} is deleted"
+
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
+        effects.no_node.setdefault(fault.targets[0], []).append(self.window(fault, "lost its Node object"))
+
+
+class RefusePods(FaultKind):
+    """The API rejects new pods, for example because a mandatory admission webhook is down.
+
+    Existing pods keep running and their containers are still restarted, but deleted pods are not replaced.
+    """
+
+    name = "refuse-pods"
+    description = "{component} refuses new pods"
+
+    def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
+        if isinstance(component, Service) and component.role == "api":
+            return None
+        available = [service.name for service in topology.services if service.role == "api"]
+        return (
+            f"'refuse-pods' applies only to the Kubernetes API, not to {component.name!r}",
+            f"available: {', '.join(available)}" if available else "this cluster has no Kubernetes API",
+        )
+
+    def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
+        cause = f"{fault.targets[0]} refuses new pods since {humanize_duration(fault.at)}"
+        effects.no_pods.append((fault.at, fault.until, cause))

@@ -36,6 +36,7 @@ class Drain(MaintenanceKind):
     """A node is cordoned and its pods are evicted, as by ``kubectl drain``. It is uncordoned when the fault ends."""
 
     name = "drain"
+    description = "{component} is drained"
     keys = ("for", "timeout")
 
     def read(self, item: FaultEntry) -> dict[str, Any] | None:
@@ -49,9 +50,6 @@ class Drain(MaintenanceKind):
             f"'drain' applies only to a machine; {component.name!r} is a {component.kind}",
             "write one drain per machine, or use rolling-reboot",
         )
-
-    def describe(self, fault: FaultArguments) -> str:
-        return f"{fault.targets[0]} is drained"
 
 
 class RollingReboot(MaintenanceKind):

@@ -115,8 +115,7 @@ class Degrade(NetworkFaultKind):
         if not isinstance(endpoints, list) or len(endpoints) != 2:
             item.problem(self.name, "'degrade' needs two endpoints", "write degrade: [us-east-1, dc-1]")
             return None
-        latency = item.duration("latency") if "latency" in item.values else 0.0
-        loss = item.share("loss") if "loss" in item.values else 0.0
+        latency, loss = item.duration("latency"), item.share("loss")
         if "latency" not in item.values and "loss" not in item.values:
             item.problem("", "'degrade' needs latency or loss", "add latency: +50ms or loss: 2%")
         return {"groups": ((str(endpoints[0]),), (str(endpoints[1]),)), "latency": latency, "loss": loss}

@@ -13,7 +13,6 @@ from meshlab.simulate.scenario.kinds.interface import (
     FaultKind,
     FaultProblem,
     Process,
-    format_target,
 )
 from meshlab.simulate.scenario.kinds.processes import resolve_process
 
@@ -53,6 +52,7 @@ class Fill(FaultKind):
     """etcd exceeds its database quota and rejects writes until it is repaired. Reads and elections continue."""
 
     name = "fill"
+    description = "{component} reaches its quota and rejects writes"
 
     def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
         if isinstance(component, RaftGroup) and component.engine == "etcd":
@@ -67,9 +67,6 @@ class Fill(FaultKind):
         window = self.window(fault, "reached its quota")
         effects.full.setdefault(fault.targets[0], []).append(window)
 
-    def describe(self, fault: FaultArguments) -> str:
-        return f"{fault.targets[0]} reaches its quota and rejects writes"
-
 
 class Remove(RaftMemberFaultKind):
     """A running member is removed from its Raft group, and does not count towards quorum until it rejoins.
@@ -79,6 +76,7 @@ class Remove(RaftMemberFaultKind):
     """
 
     name = "remove"
+    description = "{target} is removed from the member list"
     engines = ("etcd", "hashicorp")
 
     def check_arguments(self, fault: FaultArguments, topology: Topology) -> Iterator[FaultProblem]:
@@ -91,9 +89,6 @@ class Remove(RaftMemberFaultKind):
         (member,) = self.select_members(fault, topology)
         effects.removed.setdefault(member, []).append(self.window(fault, "was removed from the member list"))
 
-    def describe(self, fault: FaultArguments) -> str:
-        return f"{format_target(fault)} is removed from the member list"
-
 
 class AddVoter(RaftMemberFaultKind):
     """etcd gains a voter that never runs, such as one that was added but not started, or a stale entry.
@@ -102,15 +97,13 @@ class AddVoter(RaftMemberFaultKind):
     """
 
     name = "add-voter"
+    description = "{component} gains a voter that never starts"
     keys = ("for",)
     engines = ("etcd",)
 
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         cause = f"added as a voter at {humanize_duration(fault.at)} but never started"
         effects.dead_voters.setdefault(fault.targets[0], []).append((fault.at, fault.until, cause))
-
-    def describe(self, fault: FaultArguments) -> str:
-        return f"{fault.targets[0]} gains a voter that never starts"
 
 
 class Seal(RaftMemberFaultKind):
@@ -121,13 +114,11 @@ class Seal(RaftMemberFaultKind):
     """
 
     name = "seal"
+    description = "{target} is sealed"
 
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         for member in self.select_members(fault, topology):
             effects.sealed.setdefault(member, []).append(self.window(fault, "was sealed"))
-
-    def describe(self, fault: FaultArguments) -> str:
-        return f"{format_target(fault)} is sealed"
 
 
 class BlockAudit(RaftMemberFaultKind):
@@ -139,12 +130,10 @@ class BlockAudit(RaftMemberFaultKind):
     """
 
     name = "block-audit"
+    description = "{target} cannot write its audit log"
 
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         for member in self.select_members(fault, topology):
             effects.audit_blocked.setdefault(member, []).append(
                 self.window(fault, "stopped writing its audit log")
             )
-
-    def describe(self, fault: FaultArguments) -> str:
-        return f"{format_target(fault)} cannot write its audit log"

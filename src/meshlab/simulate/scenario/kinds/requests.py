@@ -7,8 +7,9 @@ A chain is a blockchain workload. Each kind of fault parses its entry in a scena
 from collections.abc import Iterator
 from typing import Any
 
-from meshlab.model.components import Component, Workload
+from meshlab.model.components import Component
 from meshlab.model.topology import Topology
+from meshlab.simulate.scenario.kinds.chains import check_chain
 from meshlab.simulate.scenario.kinds.interface import (
     Effects,
     FaultArguments,
@@ -40,13 +41,8 @@ class RequestFaultKind(FaultKind):
         return None if fields is None else {**fields, key: size}
 
     def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
-        if isinstance(component, Workload) and component.is_blockchain:
-            return None
-        chains = [workload.name for workload in topology.workloads if workload.is_blockchain]
-        return (
-            f"{self.name!r} applies only to a chain, and {component.name!r} is none",
-            f"chains: {', '.join(chains)}" if chains else "this cluster runs no blockchain",
-        )
+        message = f"{self.name!r} applies only to a chain, and {component.name!r} is none"
+        return check_chain(component, topology, message, "chains")
 
     def check_arguments(self, fault: FaultArguments, topology: Topology) -> Iterator[FaultProblem]:
         # The scenario's checks skip `check_target` for a fault with `machine`, so it is called here.
@@ -66,6 +62,7 @@ class Load(RequestFaultKind):
     """The requests to a chain's Service are multiplied, for all its callers."""
 
     name = "load"
+    description = "{component} gets {fault.times:g} times its requests"
     keys = ("times", "for")
     example = "3"
 
@@ -79,14 +76,12 @@ class Load(RequestFaultKind):
         window = self.window(fault, f"got {fault.times:g} times its requests")
         effects.requests.append(RequestFault(service.name, window, load=fault.times))
 
-    def describe(self, fault: FaultArguments) -> str:
-        return f"{fault.targets[0]} gets {fault.times:g} times its requests"
-
 
 class Slow(RequestFaultKind):
     """A replica needs longer for every request, so it can also serve fewer of them."""
 
     name = "slow"
+    description = "{target} is {fault.times:g} times slower"
     keys = ("times", "machine", "for")
     example = "4"
 
@@ -100,9 +95,6 @@ class Slow(RequestFaultKind):
         window = self.window(fault, f"became {fault.times:g} times slower")
         machines = _list_machines(fault, topology)
         effects.requests.append(RequestFault(service.name, window, machines, slowdown=fault.times))
-
-    def describe(self, fault: FaultArguments) -> str:
-        return f"{format_target(fault)} is {fault.times:g} times slower"
 
 
 class Errors(RequestFaultKind):

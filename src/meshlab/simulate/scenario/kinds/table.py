@@ -2,8 +2,15 @@
 
 from meshlab.simulate.scenario.kinds.chains import Halt, Rewind
 from meshlab.simulate.scenario.kinds.interface import FaultKind
-from meshlab.simulate.scenario.kinds.kubernetes import DeleteNode, RefusePods
-from meshlab.simulate.scenario.kinds.machines import Fail, LoseDisk, Pause, Restart, StallDisk
+from meshlab.simulate.scenario.kinds.machines import (
+    DeleteNode,
+    Fail,
+    LoseDisk,
+    Pause,
+    RefusePods,
+    Restart,
+    StallDisk,
+)
 from meshlab.simulate.scenario.kinds.maintenance import Drain, RollingReboot, RollingUpgrade
 from meshlab.simulate.scenario.kinds.network import Degrade, MtuBlackHole, Partition
 from meshlab.simulate.scenario.kinds.raft_members import AddVoter, BlockAudit, Fill, Remove, Seal
