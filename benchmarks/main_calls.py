@@ -35,6 +35,7 @@ from support.generated_designs import generate_design, three_site_design
 
 SPEC, CHANGED_SPEC = "cluster.yaml", "changed.yaml"
 SITE = "site-1"
+FAILED = "failed with exit code"
 CRASH = f"horizon: 1h\nfaults: [{{at: 10m, fail: {SITE}, for: 20m}}]\n"
 FIRST_CHAINS = f"import meshlab; print(meshlab.load({SPEC!r}).chains())"
 EVIDENCE = Path(__file__).parents[1] / "data" / "examples" / "lost-site"
@@ -85,8 +86,8 @@ def write_designs(cluster: meshlab.Cluster) -> Designs:
     return designs
 
 
-def time_in_fork(name: str, work: Callable[[], object], limit_s: int) -> float | None:
-    """Return the CPU seconds of some work in a child process; None if it reaches the limit."""
+def time_in_fork(work: Callable[[], object], limit_s: int) -> tuple[float, int]:
+    """Return the CPU seconds and the exit code of some work in a child process, which is killed at the limit."""
     # The other threads are the idle workers of numerical libraries, which handle a fork.
     with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
         child = os.fork()
@@ -101,12 +102,7 @@ def time_in_fork(name: str, work: Callable[[], object], limit_s: int) -> float |
             traceback.print_exc()
             os._exit(2)
     _, status, usage = os.wait4(child, 0)
-    exit_code = os.waitstatus_to_exitcode(status)
-    if exit_code == -signal.SIGKILL:
-        return None
-    if exit_code not in (0, 1):  # A command exits with 1 for bad news.
-        raise SystemExit(f"{name} ended with exit code {exit_code}")
-    return usage.ru_utime + usage.ru_stime
+    return usage.ru_utime + usage.ru_stime, os.waitstatus_to_exitcode(status)
 
 
 def run_python(*arguments: str) -> None:
@@ -114,9 +110,12 @@ def run_python(*arguments: str) -> None:
 
 
 def measure_row(name: str, work: Callable[[], object], limit_s: int, target_s: float | None = None) -> Row:
-    seconds = time_in_fork(name, work, limit_s)
+    seconds, exit_code = time_in_fork(work, limit_s)
     note = f"target: {target_s:g} s" if target_s else "no target"
-    return Row(name, seconds, None, "CPU s", note=note if seconds else f"over {limit_s} s; {note}")
+    if exit_code in (0, 1):  # A command exits with 1 for bad news.
+        return Row(name, seconds, None, "CPU s", note=note)
+    problem = f"over {limit_s} s" if exit_code == -signal.SIGKILL else f"{FAILED} {exit_code}"
+    return Row(name, None, None, "CPU s", note=f"{problem}; {note}")
 
 
 def measure_design(
@@ -204,4 +203,6 @@ if __name__ == "__main__":
     parser.add_argument("--no-commands", action="store_true", help="time only the Python calls")
     parser.add_argument("--seed", type=int, help="seed of a random design")
     parser.add_argument("--limit", type=int, default=60, help="CPU seconds after which a call is stopped")
-    print_results(measure(parse_options(parser)), "numpy", "numba")
+    documents = measure(parse_options(parser))
+    print_results(documents, "numpy", "numba")
+    sys.exit(any(row.note.startswith(FAILED) for row in documents[0]["rows"]))
