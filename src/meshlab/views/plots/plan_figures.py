@@ -106,6 +106,7 @@ def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | No
         cause = shorten_label(describe_main_cause(result), 26)
         _annotate_row(ax, y, f"{minutes(result.downtime_minutes_per_year)} min, cause: {cause}")
     ax.set_xscale("log")
+    ax.minorticks_off()
     ax.set_xlim(floor_minutes, max(1000.0, 2 * max(result.interval[1] for result in ranked) * 525_960))
     for value, name in _AVAILABILITY_MARKS:
         _mark_threshold(ax, value, name, len(ranked), style.MUTED_COLOUR, 0.8)

@@ -75,9 +75,7 @@ def plot_purchases(
         drawings[0](ax)
         return get_figure(ax)
     count = len(drawings) + bool(schedule.usd_today)
-    rows = (count + 1) // 2
-    figure = create_figure(10, 2.4 * rows)
-    panels = [figure.add_subplot(rows, min(count, 2), number + 1) for number in range(count)]
+    figure, panels = _create_panels(count)
     for draw, panel in zip(drawings, panels, strict=False):
         draw(panel)
     if schedule.usd_today:
@@ -87,6 +85,15 @@ def plot_purchases(
         panel.set_xlabel("")
         panel.legend(fontsize=8, edgecolor="none", framealpha=0.85, loc="best", ncols=2)
     return figure
+
+
+def _create_panels(count: int) -> tuple[Figure, list[Axes]]:
+    """Return panels in two columns. Their margins are fixed, because a layout engine draws everything twice."""
+    rows, columns = (count + 1) // 2, min(count, 2)
+    figure = Figure(figsize=(10, 2.4 * rows), facecolor=style.BACKGROUND_COLOUR)
+    top, bottom = 1 - 0.17 / rows, 0.19 / rows
+    figure.subplots_adjust(left=0.09, right=0.975, top=top, bottom=bottom, wspace=0.22, hspace=0.5)
+    return figure, [figure.add_subplot(rows, columns, number + 1) for number in range(count)]
 
 
 def _choose_exhaustions(sizing: Sizing, *, has_other_limit: bool) -> tuple[list[Exhaustion], date]:
