@@ -57,11 +57,12 @@ class Avoidance:
         """How long the proxy keeps a replica out after it is back."""
         self._list_responses = cache_calls(self._find_responses)
         self._reroute = cache_calls(self._apply_responses)
+        self.settle = cache_calls(self.compute_settled)
         self._is_pooled = callers.connections == "pooled" and not callers.proxy
 
-    def settle(self, routing: Routing) -> Routing:
+    def compute_settled(self, routing: Routing) -> Routing:
         """Return a routing once the callers have responded to all its failing replicas."""
-        return self._reroute(routing, self._list_responses(routing))
+        return self._apply_responses(routing, self._find_responses(routing))
 
     def follow(self, changes: Sequence[Change], horizon_s: float) -> Iterator[Change]:
         """Yield the changes, and those that the callers' responses add."""

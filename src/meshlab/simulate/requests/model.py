@@ -350,7 +350,8 @@ class ChainRequests:
         return self._find_fullest_queue(instant.build_state(self.origins, self._proxied))
 
     def _compute_fullest_queue(self, state: ServiceState) -> FullestQueue | None:
-        routing = self._avoidance.settle(self._router.route(state, _FLOOD_RATE))
+        # This routing is read once. A cache would keep its routes, which slows down garbage collection.
+        routing = self._avoidance.compute_settled(self._router.route(state, _FLOOD_RATE))
         offered: dict[str, float] = defaultdict(float)
         first_routes: dict[str, Route] = {}
         for weight, routes in zip(routing.weights, routing.routes, strict=True):

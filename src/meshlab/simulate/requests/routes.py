@@ -118,6 +118,17 @@ class _Way(NamedTuple):
     port_limit: float
 
 
+class _Target(NamedTuple):
+    """A replica that answers an origin: the parts of its `Route`, and the servers of its `queues`."""
+
+    failure: str
+    errors: float
+    path: Path
+    queues: tuple[str, ...]
+    channels: dict[str, Server]
+    server: Server
+
+
 class Router:
     """Routes the requests of one Service.
 
@@ -156,6 +167,8 @@ class Router:
                 self._peer_traffic[load.subject] += sum(need.traffic for need in load.needs)
         self._representatives = _find_representatives(topology)
         self._sites = {machine.name: machine.site for machine in topology.machines}
+        self._port_rates = {machine.name: machine.network_rate or math.inf for machine in topology.machines}
+        self._targets: dict[Hashable, dict[Endpoint, _Target]] = defaultdict(dict)
 
     def route(self, state: ServiceState, peak_rate: float, kept: Connections = ()) -> Routing:
         """Return where the requests go. The `kept` connections move only if their replica has left the Service."""
@@ -210,32 +223,51 @@ class Router:
             return (Route(1.0, failure=f"every client in {self._origins[index].name} is down", errors=1.0),)
         if not view.endpoints:
             return (Route(1.0, failure=f"the Service {self._name} lists no replica", errors=1.0),)
-        ways: dict[Hashable, _Way] = {}
+        # A target does not depend on the other replicas, so the states after most losses share it.
+        targets = self._targets[index, view.client, state._replace(views=())]
+        answering = (e for e in view.endpoints if shares[e.machine] and not e.failure)
+        targets |= self._find_targets(index, state, [e for e in answering if e not in targets])
         routes = []
         for endpoint in (endpoint for endpoint in view.endpoints if shares[endpoint.machine]):
             machine, share = endpoint.machine, shares[endpoint.machine]
             if endpoint.failure:
                 routes.append(_build_dead_route(share, endpoint))
                 continue
+            failure, errors, path, queues, channels, server = targets[endpoint]
+            servers |= channels
+            replica = queues[-1]
+            if replica not in servers or server.limit < servers[replica].limit:
+                servers[replica] = server
+            routes.append(Route(share, machine, failure, errors, path=path, queues=queues))
+        return tuple(routes)
+
+    def _find_targets(
+        self, index: int, state: ServiceState, endpoints: Sequence[Endpoint]
+    ) -> dict[Endpoint, _Target]:
+        ways: dict[Hashable, _Way] = {}
+        targets = {}
+        for endpoint in endpoints:
+            machine = endpoint.machine
             key = (self._representatives[machine], endpoint.delay_s, endpoint.loss)
             if key not in ways:
                 ways[key] = self._find_way(index, state, endpoint)
-                servers |= ways[key].channels
             path, channels, port_limit = ways[key]
             replica = f"{self._name}'s replica on {machine}"
             server = _slow_down(self._replicas[machine], state.traffic.get_slowdown(machine))
-            limit = min(servers.get(replica, server).limit, port_limit)
-            servers[replica] = server if limit == server.limit else _limit_rate(server, limit)
+            if port_limit < server.limit:
+                server = _limit_rate(server, port_limit)
             failure, errors = f"{replica} returns errors", state.traffic.get_error_share(machine)
-            routes.append(Route(share, machine, failure, errors, path=path, queues=(*channels, replica)))
-        return tuple(routes)
+            targets[endpoint] = _Target(failure, errors, path, (*channels, replica), channels, server)
+        return targets
 
     def _find_way(self, index: int, state: ServiceState, endpoint: Endpoint) -> _Way:
         machine = endpoint.machine
         # The client is empty for outside users. Callers that the spec does not state are put beside the replica.
         client = machine if self._origins[index].is_assumed else state.views[index].client
         bandwidths = self._find_channels(state, client, machine)
-        machine_bps = self._get_machine_rate(machine, through_tunnel=bool(client))
+        machine_bps = self._port_rates[machine]
+        if client:
+            machine_bps = min(machine_bps, get_tunnel_rate(self._topology))
         delay_s, loss = endpoint.delay_s, endpoint.loss
         if not client:
             site = self._sites[machine]
@@ -256,10 +288,6 @@ class Router:
             name: _build_channel(bps / self._message_bits, timeout_s) for name, bps in bandwidths.items()
         }
         return _Way(path, channels, port_limit=machine_bps / self._message_bits)
-
-    def _get_machine_rate(self, machine: str, *, through_tunnel: bool) -> float:
-        interface_bps = self._topology.machine(machine).network_rate or math.inf
-        return min(interface_bps, get_tunnel_rate(self._topology)) if through_tunnel else interface_bps
 
     def _find_channels(self, state: ServiceState, client: str, machine: str) -> dict[str, float]:
         """Return the bits per second that requests get on each uplink and link between sites, if that is limited."""
@@ -325,7 +353,7 @@ class Router:
             machines[self._sites[machine]].append(machine)
         capacities = {}
         for site, names in machines.items():
-            slowest_bps = min(self._get_machine_rate(name, through_tunnel=False) for name in names)
+            slowest_bps = min(self._port_rates[name] for name in names)
             uplink_bps = self._share_uplink(state, site, self._internet.hops[site])
             network_limit = min(len(names) * slowest_bps, uplink_bps) / self._message_bits
             replica_limit = len(names) * min(self._replicas[name].capacity for name in names)
