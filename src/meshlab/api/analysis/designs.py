@@ -32,7 +32,7 @@ from meshlab.capacity.forecast.checks import ClusterDemand
 from meshlab.capacity.forecast.exhaustion import find_first_limit
 from meshlab.capacity.inputs import describe_unused_inputs
 from meshlab.capacity.purchasing.schedule import build_schedule, summarize_purchases
-from meshlab.model import InputError, Topology, UnknownComponent
+from meshlab.model import InputError, UnknownComponent
 from meshlab.model.imported_chains import list_chains
 from meshlab.views.progress_bar import NotebookProgressBar
 
@@ -40,6 +40,8 @@ if TYPE_CHECKING:
     import pandas as pd
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
+
+    from meshlab.api.design import Design
 
 
 class WorkerSizing(Table):
@@ -69,9 +71,9 @@ class WorkerSizing(Table):
     _displayed_frame_method = "schedule"
     _min_notes_in_repr = 1
 
-    def __init__(self, cluster: Topology, horizon: float, day: date, budget: float | None = None) -> None:
+    def __init__(self, cluster: Design, horizon: float, day: date, budget: float | None = None) -> None:
         with NotebookProgressBar("Finding the N+1 date") as bar:
-            demand = ClusterDemand(cluster, day)
+            demand = ClusterDemand(cluster.topology, day)  # A `Cluster` is slower at every lookup.
             headroom = find_first_limit(demand, horizon, progress=bar.update)
         with NotebookProgressBar(f"{headroom.answer}. Planning the purchases") as bar:
             self._sizing = sizing = size_pools(demand, headroom, horizon, progress=bar.update)

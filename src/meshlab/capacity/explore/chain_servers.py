@@ -42,7 +42,13 @@ from meshlab.review.table import review
 _MIN_LASTING_DAYS = 731
 """A smaller machine lasts at least for the default horizon of `check`."""
 _LIFETIME_STEP_DAYS = 30
-_SLOW_WARNINGS = ("chain-api-public", "chain-load-margin", "chain-proxy-limit")
+_SLOW_WARNINGS = (
+    "chain-api-public",
+    "chain-first-sync",
+    "chain-load-margin",
+    "chain-proxy-limit",
+    "single-uplink",
+)
 """These review rules report no errors, and take most of a review's time."""
 
 
@@ -286,8 +292,9 @@ class ServerCatalogue:
             return f"a server there lacks {join_names(sorted(shortages))}" + (f" by {day}" if days else "")
         if not is_plain_copy and cannot_join_cluster(design, machine):
             return _explain_isolation(design, machine)
-        if errors := sorted(list_errors(design) - self._errors):
-            return f"`review` rejects a server there ({join_names(errors)})"
+        errors = list_errors(design)
+        if errors and (new_errors := errors - self._errors):
+            return f"`review` rejects a server there ({join_names(sorted(new_errors))})"
         return ""
 
     def _is_plain_copy(self, replica: NewReplica) -> bool:

@@ -4,10 +4,10 @@ from datetime import date
 
 import numpy as np
 
-from meshlab.capacity.cost.bill import iter_bill_lines
 from meshlab.capacity.cost.line import HOURS_PER_MONTH, sum_lines
 from meshlab.capacity.cost.offers import sum_setup_fees
 from meshlab.capacity.cost.price_sampling import PriceSampler
+from meshlab.capacity.cost.rack import price_on_premises, price_purchases
 from meshlab.capacity.explore.moving.move import plan_move
 from meshlab.model import Topology
 
@@ -29,5 +29,6 @@ def estimate_moving_usd(
 
 
 def _sum_depreciation(design: Topology, sampler: PriceSampler) -> float:
-    lines = (line for line in iter_bill_lines(design, sampler) if line.is_depreciation)
+    hardware = (*price_purchases(design, sampler), *price_on_premises(design, sampler))
+    lines = (line for line in hardware if line.is_depreciation)
     return float(np.median(sum_lines(lines, sampler)))
