@@ -554,7 +554,8 @@ def read_record(row: tuple[Any, ...]) -> Record:
         raise JournalDamaged(f"row {seq} of the journal does not match its checksum")
     run, step, kind, *details, data = values
     try:
-        return Record(seq, run, step, RecordKind(kind), *details, data=json.loads(data))
+        details.append(json.loads(data))
+        return Record(seq, run, step, RecordKind(kind), *details)
     except (ValueError, TypeError, RecursionError) as error:
         raise JournalDamaged(f"row {seq} of the journal is invalid: {error}") from None
 
