@@ -6,15 +6,20 @@ from collections.abc import Callable
 from meshlab.model.topology import Topology
 
 
-def cache_per_topology[T](build: Callable[[Topology], T]) -> Callable[[Topology], T]:
+def cache_per_topology[T, *Args](build: Callable[[Topology, *Args], T]) -> Callable[[Topology, *Args], T]:
     """Return `build` with a cache. Its result must not refer to the topology, or neither is ever freed."""
     # Keyed by identity, because hashing a large topology is slow.
-    cache: dict[int, T] = {}
+    caches: dict[int, dict[tuple[*Args], T]] = {}
 
-    def get(topology: Topology) -> T:
-        if id(topology) not in cache:
-            cache[id(topology)] = build(topology)
-            weakref.finalize(topology, cache.pop, id(topology), None)
-        return cache[id(topology)]
+    def get(topology: Topology, *args: *Args) -> T:
+        try:
+            return caches[id(topology)][args]
+        except KeyError:
+            pass
+        if id(topology) not in caches:
+            caches[id(topology)] = {}
+            weakref.finalize(topology, caches.pop, id(topology), None)
+        result = caches[id(topology)][args] = build(topology, *args)
+        return result
 
     return get

@@ -19,13 +19,12 @@ from meshlab.review.interface import (
     review_rule,
 )
 
-
-@review_rule(
-    "discovery-down-reboot",
-    sources=[
-        "https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/discovery"
-    ],
+_DISCOVERY_DOCS = (
+    "https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/discovery"
 )
+
+
+@review_rule("discovery-down-reboot", sources=[_DISCOVERY_DOCS])
 def check_discovery_down_reboot(topology: Topology) -> Iterator[Finding]:
     """Report that a node that boots without the discovery service cannot find its KubeSpan peers."""
     discovery = topology.discovery
@@ -48,12 +47,7 @@ def check_discovery_down_reboot(topology: Topology) -> Iterator[Finding]:
         )
 
 
-@review_rule(
-    "discovery-embedded",
-    sources=[
-        "https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/discovery"
-    ],
-)
+@review_rule("discovery-embedded", sources=[_DISCOVERY_DOCS])
 def check_discovery_embedded(topology: Topology) -> Iterator[Finding]:
     """Flag a discovery service embedded in Omni: one outage stops both management and peer discovery."""
     discovery = topology.discovery

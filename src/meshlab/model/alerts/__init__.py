@@ -5,11 +5,15 @@ the target labels of `meshlab.provision.manifests.monitoring`. A replica's "turn
 it out of service. A series is "scraped" from a program, or "recorded" by one of these rules.
 """
 
-from meshlab.model.alerts.backups import format_backup_job
 from meshlab.model.alerts.chains import has_metrics, reports_height
-from meshlab.model.alerts.effects import ALERT_EFFECTS, AlertEffect
-from meshlab.model.alerts.groups import build_rule_groups
-from meshlab.model.alerts.rules import CLUSTER_LABEL, SCRAPE_INTERVAL_S, format_job
+from meshlab.model.alerts.groups import build_rule_groups, format_backup_job
+from meshlab.model.alerts.rules import (
+    ALERT_EFFECTS,
+    CLUSTER_LABEL,
+    SCRAPE_INTERVAL_S,
+    AlertEffect,
+    format_job,
+)
 from meshlab.model.alerts.vault import CERTIFICATE_SERIES, build_certificate_group
 
 __all__ = [

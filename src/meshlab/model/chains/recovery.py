@@ -156,10 +156,7 @@ def estimate_recovery(
     # A running replica can be on a machine that the spec has dropped.
     machines = [machine] if machine else [name for name in workload.machines if name in topology]
     bandwidth = min((_get_bandwidth(topology, name) for name in machines), default=math.inf)
-    recoveries, key = _get_cache(topology), (workload, bandwidth, measured)
-    if (recovery := recoveries.get(key)) is None:  # One lookup, because hashing a workload is slow.
-        recovery = recoveries[key] = _derive_recovery(topology, workload, bandwidth, dict(measured))
-    return recovery
+    return _derive_recovery(topology, workload, bandwidth, measured)
 
 
 def estimate_restore(
@@ -187,11 +184,6 @@ def _compute_replay_s(lag_s: float, block_rate: float, catch_up: Distribution) -
     return lag_s * block_rate / net_rate if net_rate > 0 else 0.0
 
 
-@cache_per_topology
-def _get_cache(topology: Topology) -> dict[tuple[Workload, float, ParameterValues], ChainRecovery]:
-    return {}
-
-
 def _get_bandwidth(topology: Topology, name: str) -> float:
     """Return the bits per second between a machine and the internet; infinite if nothing states a limit."""
     machine = topology.machine(name)
@@ -210,9 +202,11 @@ def find_slow_sync_parameter(workload: Workload) -> str:
     return next((name for name in names if name in _load_bundled_parameters(workload.role)), "")
 
 
+@cache_per_topology
 def _derive_recovery(
-    topology: Topology, workload: Workload, bandwidth: float, measured: Mapping[str, Distribution]
+    topology: Topology, workload: Workload, bandwidth: float, parameters: ParameterValues
 ) -> ChainRecovery:
+    measured = dict(parameters)
     role, profile = workload.role, CHAINS[workload.role]
     values = {**_load_bundled_parameters(role), **measured}
     block_rate = 1 / values[f"{role}.block-time"].mean

@@ -5,19 +5,18 @@ and replica number, and `homes` has the previous node of exactly those pods that
 scheduler filter that rejects a node (`CAUSES`), or of the reason why a pod cannot move at all (`PINNED_REASONS`).
 """
 
-import weakref
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, reduce
 from typing import NamedTuple
 
 import numpy as np
 
-from meshlab.model.scheduling.compiled import UNBOUND, CompiledCluster, Scale
+from meshlab.model.scheduling.compiled import UNBOUND, Array, CompiledCluster, PodTemplate, Scale
 from meshlab.model.scheduling.scheduler import Pod, Scheduler
-from meshlab.model.scheduling.spare_nodes import SpareNodes
 from meshlab.model.topology import Topology, UnknownComponent
+from meshlab.model.topology_cache import cache_per_topology
 
 CAUSES = {
     "node-down": "down",
@@ -42,6 +41,71 @@ PINNED_REASONS = {
 
 _CauseCounts = tuple[tuple[str, int], ...]
 """Each cause with the number of nodes that it rules out."""
+
+
+class SpareNodes:
+    """Proves that the pods of some lost nodes all run again, without scheduling them. It only reads `state`.
+
+    Each rescheduled pod changes one node. So a pod that suits more nodes than the loss and the other pods can take away
+    still finds one as it was, whatever the scheduler chose before. That settles most losses of one node in a large
+    cluster.
+    """
+
+    def __init__(self, state: Scheduler) -> None:
+        self._state = state
+        self._counts: dict[int, int] = {}
+
+    def absorbs(self, lost_nodes: Sequence[int]) -> bool:
+        """Return True if the loss is sure to leave no pod unscheduled. After False, only scheduling can tell."""
+        templates = self._state.cluster.templates
+        displaced = [
+            workload_index
+            for node in lost_nodes
+            for workload_index, _ in self._state.pods[node]
+            if templates[workload_index].mobility != "none"
+        ]
+        needed_nodes = len(lost_nodes) + len(displaced)
+        return all(self._count_nodes(workload_index) >= needed_nodes for workload_index in displaced)
+
+    def _count_nodes(self, workload_index: int) -> int:
+        if workload_index not in self._counts:
+            self._counts[workload_index] = self._count_in_smallest_domain(workload_index)
+        return self._counts[workload_index]
+
+    def _count_in_smallest_domain(self, workload_index: int) -> int:
+        """Return the fewest suitable nodes in any zone or domain that a pod may be confined to."""
+        state = self._state
+        template = state.cluster.templates[workload_index]
+        if _has_remote_dependencies(template):
+            return 0
+        new_pod = (workload_index, len(state.where[workload_index]))
+        masks = (passed for cause, passed in state.filters(new_pod) if cause != "topology-spread")
+        suitable = reduce(np.logical_and, masks)
+        if template.spread:
+            # The constraint always allows the domain that has the fewest pods.
+            [spread] = template.spread
+            return _count_in_smallest(suitable, spread.domains.ids, spread.counted_nodes)
+        if template.mobility == "zone":
+            return _count_in_smallest(suitable, state.cluster.zones, state.where[workload_index])
+        return int(np.count_nonzero(suitable))
+
+
+def _has_remote_dependencies(template: PodTemplate) -> bool:
+    """Return whether pods on other nodes can rule out a node, other than by one plain spread constraint."""
+    confinements = len(template.spread) + (template.mobility == "zone")
+    return (
+        confinements > 1
+        or bool(template.affinity)
+        or template.shared_mobility != "any"
+        or any(spread.min_domains > 1 for spread in template.spread)
+        or not all(domains.per_node for domains in template.exclusions.values())
+    )
+
+
+def _count_in_smallest(suitable: Array, domain_ids: Array, members: Array | list[int]) -> int:
+    """Return the fewest suitable nodes in any domain that has one of the nodes `members`, a mask or indices."""
+    counts = np.bincount(domain_ids, suitable)[domain_ids[members]]
+    return int(counts.min()) if len(counts) else 0
 
 
 class Move(NamedTuple):
@@ -222,15 +286,14 @@ class Placement:
 
     def requested(self, machine: str) -> dict[str, float]:
         """Return the requests on a machine in cores and bytes, including Talos' system pods."""
-        amounts = self._state.used[:, _lookup_index(self._cluster.node_index, machine)] / self._cluster.units
-        return dict(zip(self._cluster.resources, amounts.tolist(), strict=True))
+        return self._get_amounts(self._state.used, machine)
 
     def allocatable(self, machine: str) -> dict[str, float]:
         """Return a machine's limit for each resource in `requested`; infinite if it is unknown."""
-        amounts = (
-            self._cluster.allocatable[:, _lookup_index(self._cluster.node_index, machine)]
-            / self._cluster.units
-        )
+        return self._get_amounts(self._cluster.allocatable, machine)
+
+    def _get_amounts(self, by_node: Array, machine: str) -> dict[str, float]:
+        amounts = by_node[:, _lookup_index(self._cluster.node_index, machine)] / self._cluster.units
         return dict(zip(self._cluster.resources, amounts.tolist(), strict=True))
 
     def pods_on(self, machine: str) -> dict[str, int]:
@@ -346,8 +409,9 @@ def _describe_causes(causes: tuple[tuple[str, int], ...], node_count: int) -> st
     return f"0/{node_count} nodes are available: {', '.join(descriptions)}"
 
 
-# Keyed by identity, because hashing a large topology is slow.
-_PLACEMENT_CACHE: dict[int, Placement] = {}
+@cache_per_topology
+def _place_as_stated(topology: Topology) -> Placement:
+    return place_compiled(CompiledCluster(topology), reschedule=False)
 
 
 def place(topology: Topology, scale: Scale = 1.0, *, reschedule: bool = False) -> Placement:
@@ -375,10 +439,7 @@ def place(topology: Topology, scale: Scale = 1.0, *, reschedule: bool = False) -
     """
     if scale != 1.0:
         return place_compiled(CompiledCluster(topology, scale), reschedule)
-    if id(topology) not in _PLACEMENT_CACHE:
-        _PLACEMENT_CACHE[id(topology)] = place_compiled(CompiledCluster(topology), reschedule=False)
-        weakref.finalize(topology, _PLACEMENT_CACHE.pop, id(topology), None)
-    cached = _PLACEMENT_CACHE[id(topology)]
+    cached = _place_as_stated(topology)
     if reschedule and cached.overcommitted:
         return place_compiled(cached.cluster, reschedule=True)
     return cached

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from meshlab.base.errors import MeshlabError
+from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model.assumptions.scope import NODES, compute_scope
 from meshlab.model.components import Machine, is_specified
 from meshlab.model.constraints import parse_selector
@@ -123,8 +124,7 @@ _TABLE_CACHE: dict[int, tuple[Loss, ...]] = {}
 
 def first_few(items: Sequence[object], limit: int = 3) -> str:
     """Join the first items and count the rest."""
-    shown = ", ".join(map(str, items[:limit]))
-    return f"{shown} and {len(items) - limit} more" if len(items) > limit else shown
+    return join_truncated(map(str, items), limit)
 
 
 def list_worker_sites(topology: Topology) -> tuple[str, ...]:

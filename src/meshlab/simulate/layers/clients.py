@@ -24,13 +24,14 @@ Each client keeps one request in flight through a surviving member, chosen at ra
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Service
 from meshlab.model.health.serving import kubernetes_api
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, Series, Timeline
+from meshlab.simulate.layers.faults import draw
 from meshlab.simulate.layers.processes import is_listening_but_failing, is_process_down
 from meshlab.simulate.scenario.scenario import FOREVER
 
@@ -78,18 +79,19 @@ def simulate_clients(
     api = kubernetes_api(topology)
     for group in groups:
         if group.spec.engine != "etcd":
-            outages += _simulate_vault_client(group, parameters, faults, horizon)
+            outages += _simulate_vault_client(group, parameters, faults)
             continue
         rng = streams.get(f"{group.spec.name}/client")
-        outages += _simulate_etcd_client(group, None, parameters, faults, rng, horizon)
+        outages += _simulate_etcd_client(group, None, parameters, faults, rng)
         if api is not None:
             rng = streams.get(f"{api.name}/client")
-            outages += _simulate_etcd_client(group, api, parameters, faults, rng, horizon)
+            outages += _simulate_etcd_client(group, api, parameters, faults, rng)
     if api is not None:
         rng = streams.get(f"{api.name}/connections")
         etcd = next((group.spec.name for group in groups if group.spec.engine == "etcd"), "")
         outages += _simulate_connections(api.name, etcd, control_plane, parameters, faults, rng, horizon)
-    return [outage for outage in outages if outage.start < min(outage.end, horizon)]
+    clipped = (replace(outage, end=min(outage.end, horizon)) for outage in outages)
+    return [outage for outage in clipped if outage.start < outage.end]
 
 
 def _iter_group_outages(group: RaftHistory) -> Iterator[tuple[float, float, str]]:
@@ -112,15 +114,11 @@ def _simulate_etcd_client(
     parameters: Parameters,
     faults: FaultTracks,
     rng: np.random.Generator,
-    horizon: float,
 ) -> Iterator[ClientOutage]:
     """Yield the outages of an etcd client, or of a Kubernetes client if `api` is given."""
     service, entry_points = (api.name, api.members) if api else (group.spec.name, ())
     timeout_s = parameters.value("etcd.request-timeout")
     for lost_at, restored_at, cause in _iter_group_outages(group):
-        if group.over_quota.at(lost_at):
-            yield ClientOutage(service, "write", lost_at, min(restored_at, horizon), cause)
-            continue
         survivors = [
             machine
             for machine in (entry_points or group.spec.voters)
@@ -130,8 +128,8 @@ def _simulate_etcd_client(
                 for component in (group.spec.name, service)
             )
         ]
-        if not survivors:
-            yield ClientOutage(service, "write", lost_at, min(restored_at, horizon), cause)
+        if not survivors or group.over_quota.at(lost_at):
+            yield ClientOutage(service, "write", lost_at, restored_at, cause)
             continue
         entry_point = survivors[int(rng.integers(len(survivors)))]
         # Empty if the API server has no local etcd member and uses a remote one.
@@ -148,14 +146,13 @@ def _simulate_etcd_client(
             reason = f"requests to the lost leader time out after {timeout_s:g} s ({cause})"
         if not member:
             endpoint = group.spec.voters[int(rng.integers(len(group.spec.voters)))]
-            detection_time = parameters.distribution("apiserver.etcd-dead-connection")
-            detected_at = lost_at + float(detection_time.sample(rng))
+            detected_at = lost_at + draw(parameters, "apiserver.etcd-dead-connection", rng)
             if _is_unresponsive(faults, endpoint, lost_at) and detected_at > end:
                 end = detected_at
                 reason = f"{entry_point} still uses the unresponsive etcd on {endpoint} ({cause})"
-        yield ClientOutage(service, "write", lost_at, min(end, horizon), reason)
+        yield ClientOutage(service, "write", lost_at, end, reason)
         if api is None:
-            yield ClientOutage(service, "linearizable read", lost_at, min(restored_at, horizon), cause)
+            yield ClientOutage(service, "linearizable read", lost_at, restored_at, cause)
 
 
 def _find_next_write_time(lost_at: float, restored_at: float, detected_at: float, timeout_s: float) -> float:
@@ -210,13 +207,13 @@ def _simulate_connections(
                 continue
             if not _is_unresponsive(faults, machine, start):
                 if is_listening_but_failing(service, etcd, machine, faults, start):
-                    closed_at = start + _draw_connection_hang(
-                        service, machine, start, parameters, faults, rng
-                    )
+                    if faults.get_paused(service, machine).at(start):
+                        hang_s = parameters.value("client-go.dead-connection") - float(rng.uniform(0, 10))
+                    else:
+                        hang_s = draw(parameters, "apiserver.liveness", rng)
+                    closed_at = start + hang_s
                     reason = f"the API server on {machine} accepts connections but does not respond ({cause})"
-                    yield ClientOutage(
-                        service, "open connection", start, min(closed_at, end, horizon), reason
-                    )
+                    yield ClientOutage(service, "open connection", start, min(closed_at, end), reason)
                 continue
             until_next_send = float(rng.uniform(0, 10))
             since_last_frame = float(rng.uniform(0, 10))
@@ -226,34 +223,20 @@ def _simulate_connections(
             recovered_at = max(booted_at, faults.get_frozen(machine).next_at(start, False))
             closed_at = min(tcp_deadline, ping_deadline, max(recovered_at, start))
             reason = f"dead connections to {machine} have not timed out yet ({cause})"
-            yield ClientOutage(service, "open connection", start, min(closed_at, horizon), reason)
+            yield ClientOutage(service, "open connection", start, closed_at, reason)
             delisted_at = control_plane.listed[machine].next_at(start, False)
-            outage_end = min(delisted_at, end, horizon)
+            outage_end = min(delisted_at, end)
             reason = f"KubePrism still sends one in {server_count} new connections to {machine} ({cause})"
             yield ClientOutage(service, "new connection", start, outage_end, reason)
 
 
-def _draw_connection_hang(
-    service: str,
-    machine: str,
-    start: float,
-    parameters: Parameters,
-    faults: FaultTracks,
-    rng: np.random.Generator,
-) -> float:
-    """Draw the seconds for which a client stays connected to an API server that listens but does not serve."""
-    if faults.get_paused(service, machine).at(start):
-        return parameters.value("client-go.dead-connection") - float(rng.uniform(0, 10))
-    return float(parameters.distribution("apiserver.liveness").sample(rng))
-
-
 def _simulate_vault_client(
-    group: RaftHistory, parameters: Parameters, faults: FaultTracks, horizon: float
+    group: RaftHistory, parameters: Parameters, faults: FaultTracks
 ) -> Iterator[ClientOutage]:
     """Yield the outages of a Vault client. Requests wait until the standbys know the active pod's address."""
     name = group.spec.name
     for lost_at, restored_at, cause in _iter_group_outages(group):
-        yield ClientOutage(name, "request", lost_at, min(restored_at, horizon), cause)
+        yield ClientOutage(name, "request", lost_at, restored_at, cause)
         leader = _find_lost_leader(group, lost_at)
         if not leader:
             continue
@@ -261,7 +244,7 @@ def _simulate_vault_client(
             timeout_s = parameters.value("vault.client-timeout")
             reason = f"requests to unresponsive {leader} hit the {timeout_s:g} s client timeout ({cause})"
             end = max(lost_at + timeout_s, restored_at)
-            yield ClientOutage(name, "request under way", lost_at, min(end, horizon), reason)
+            yield ClientOutage(name, "request under way", lost_at, end, reason)
 
 
 def _find_lost_leader(group: RaftHistory, lost_at: float) -> str:

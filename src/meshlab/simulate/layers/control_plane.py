@@ -17,11 +17,11 @@ from meshlab.model.health.serving import kubernetes_api
 from meshlab.model.network.heartbeats import NODE_LEASE
 from meshlab.model.states import State
 from meshlab.model.timeline import Event, Interval, IntervalBuilder
-from meshlab.simulate.layers.faults import FaultTracks
+from meshlab.simulate.layers.faults import FaultTracks, draw, list_windows
 from meshlab.simulate.layers.nodes import (
     NodeOutage,
     build_missing_node_track,
-    iter_orphan_deletions,
+    find_all_true_time,
     simulate_node_lifecycle,
 )
 from meshlab.simulate.layers.overlay import OverlayHistory
@@ -85,13 +85,7 @@ class ControlPlaneHistory:
         After a reboot, a kubelet without API access starts only static pods.
         """
         contact = self.contact.get(machine)
-        while time < FOREVER:
-            connected_at = contact.next_at(time, True) if contact else time
-            served_at = self.responding.next_at(connected_at, True)
-            if served_at == connected_at:
-                return connected_at
-            time = served_at
-        return FOREVER
+        return find_all_true_time(time, *filter(None, (contact, self.responding)))
 
 
 def run_control_plane(
@@ -108,7 +102,7 @@ def run_control_plane(
     history = ControlPlaneHistory()
     api = kubernetes_api(topology)
     if api is not None:
-        _simulate_api(history, api, topology, parameters, faults, etcd, streams, horizon)
+        _ApiSimulation(api, parameters, faults, etcd, streams, horizon).record(history, topology)
     if api is not None or topology.applications or topology.platform.chain_services:
         for machine in topology.machines:
             if not unchanged or machine.name not in unchanged:
@@ -119,38 +113,170 @@ def run_control_plane(
     return history
 
 
-def _simulate_api(
-    history: ControlPlaneHistory,
-    api: Service,
-    topology: Topology,
-    parameters: Parameters,
-    faults: FaultTracks,
-    etcd: RaftHistory | None,
-    streams: RandomStreams,
-    horizon: float,
-) -> None:
-    """Record the API servers, KubePrism and the controller-manager."""
-    etcd_name = etcd.spec.name if etcd else ""
-    for member in api.members:
-        stopped = build_api_server_outages(api.name, member, faults, parameters, streams)
-        server = _simulate_api_server(member, api, stopped, parameters, faults, etcd, streams, horizon)
-        history.servers[member] = server
-        history.running[member] = subtract_track(
-            Track(True), union_tracks(stopped, faults.get_broken(api.name))
+@dataclass
+class _ApiSimulation:
+    """The servers of one API service, which keep their data in `etcd`."""
+
+    api: Service
+    parameters: Parameters
+    faults: FaultTracks
+    etcd: RaftHistory | None
+    streams: RandomStreams
+    horizon: float
+
+    def record(self, history: ControlPlaneHistory, topology: Topology) -> None:
+        """Record the API servers, KubePrism and the controller-manager."""
+        etcd_name = self.etcd.spec.name if self.etcd else ""
+        for member in self.api.members:
+            server, stopped = self.simulate_server(member)
+            history.servers[member] = server
+            history.running[member] = subtract_track(
+                Track(True), union_tracks(stopped, self.faults.get_broken(self.api.name))
+            )
+            history.listed[member] = self._simulate_kubeprism(member, etcd_name, server)
+        self._record_api_states(history)
+        over_quota = self.faults.get_over_quota(etcd_name)
+        accepts_writes = {
+            member: subtract_track(server, over_quota) for member, server in history.servers.items()
+        }
+        if manager := _find_controller_manager(topology):
+            has_leader = self._simulate_controller(manager, servers=accepts_writes, history=history)
+            history.controller = subtract_track(has_leader, self.faults.get_broken(manager.name))
+
+    def _simulate_controller(
+        self, service: Service, servers: dict[str, Track[bool]], history: ControlPlaneHistory
+    ) -> Track[bool]:
+        """Return when a controller-manager is leader. Its 15 s lease outlasts short API outages.
+
+        ``servers`` tracks whether each API server accepts writes, which lease renewal needs. The first leader is
+        random. A leader whose local API server stays unresponsive is replaced after 15-20 s.
+        """
+        members = [member for member in service.members if member in servers]
+        has_leader: Track[bool] = Track(True)
+        if not members:
+            return has_leader
+        rng = self.streams.borrow(f"{service.name}/leader")
+        leader = members[int(rng.integers(len(members)))]
+        now = 0.0
+        while now < self.horizon:
+            lost_at = servers[leader].next_at(now, False)
+            restored_at = servers[leader].next_at(lost_at, True) if lost_at < FOREVER else FOREVER
+            if lost_at >= self.horizon:
+                break
+            lease_expired_at = lost_at + draw(self.parameters, "controller.failover", rng)
+            now = restored_at
+            if restored_at > lease_expired_at:
+                has_leader.set(lost_at, False, f"the {service.name} leader on {leader} is lost")
+                available_at = {member: servers[member].next_at(lease_expired_at, True) for member in members}
+                leader = min(available_at, key=lambda member: available_at[member])
+                now = available_at[leader]
+                if now < self.horizon:
+                    has_leader.set(now, True, f"the {service.name} on {leader} is leader")
+                    text = (
+                        f"the {service.name} on {leader} is leader after {humanize_duration(now - lost_at)}"
+                    )
+                    history.events.append(Event(now, service.name, text, "controller"))
+        return has_leader
+
+    def simulate_server(self, machine: str) -> tuple[Track[bool], Track[bool]]:
+        """Return when one API server is serving, and when its process is crashed or hung."""
+        stopped = build_api_server_outages(self.api.name, machine, self.faults, self.parameters, self.streams)
+        stream = f"{machine}/apiserver"
+        power = self.faults.get_power(machine)
+        broken = self.faults.get_broken(self.api.name)
+        frozen = union_tracks(self.faults.get_frozen(machine), stopped)
+        track: Track[bool] = Track(True)
+        times = {
+            *collect_change_times([power]),
+            *collect_change_times([frozen, broken]),
+            *(self.etcd.list_change_times() if self.etcd else ()),
+        }
+        transfers = (
+            {event.time for event in self.etcd.log if event.kind == "transfer"} if self.etcd else set()
         )
-        history.listed[member] = _simulate_kubeprism(
-            member, api.name, etcd_name, server, faults, parameters, streams
-        )
-    _record_api_states(api, history, parameters, faults, etcd, horizon)
-    over_quota = faults.get_over_quota(etcd_name)
-    accepts_writes = {
-        member: subtract_track(server, over_quota) for member, server in history.servers.items()
-    }
-    if manager := _find_controller_manager(topology):
-        has_leader = _simulate_controller(
-            manager, parameters, servers=accepts_writes, history=history, streams=streams, horizon=horizon
-        )
-        history.controller = subtract_track(has_leader, faults.get_broken(manager.name))
+        started_at: float | None = 0.0
+        was_working = True
+        transferring = False
+        for now in sorted(t for t in times if t < self.horizon):
+            if power.at(now) is not State.UP or broken.at(now):
+                cause = power.cause_at(now) if power.at(now) is not State.UP else broken.cause_at(now)
+                started_at = None
+                track.set(now, False, cause)
+                was_working = transferring = False
+                continue
+            if started_at is None:
+                startup_s = draw(self.parameters, "apiserver.start", self.streams.get(stream))
+                started_at = self.faults.find_kubelet_up_time(machine, now) + startup_s
+            has_leader, reason = follows_leader(self.etcd, machine, now)
+            is_working = has_leader and not frozen.at(now)
+            if is_working and not was_working:
+                reconnect_s = draw(self.parameters, "apiserver.etcd-return", self.streams.get(stream))
+                restored_at = now if transferring else now + reconnect_s
+                track.set(max(started_at, restored_at), True, f"the API server on {machine} is serving")
+            elif not is_working:
+                # Writes wait during a leadership transfer instead of failing, so no client backs off.
+                if frozen.at(now):
+                    transferring = False
+                elif was_working:
+                    transferring = now in transfers
+                track.set(now, False, frozen.cause_at(now) if frozen.at(now) else reason)
+            was_working = is_working
+        return track, stopped
+
+    def _simulate_kubeprism(self, machine: str, etcd_name: str, server: Track[bool]) -> Track[bool]:
+        """Return when KubePrism lists an API server. An unresponsive one is removed after 15-35 s."""
+        track: Track[bool] = Track(True)
+        rng = self.streams.borrow(f"{machine}/kubeprism")
+        for start, end, serving, cause in server.spans(FOREVER):
+            if serving:
+                track.set(start, True, cause)
+                continue
+            removed_at = start + draw(self.parameters, "kubeprism.removal", rng)
+            is_listening = is_listening_but_failing(self.api.name, etcd_name, machine, self.faults, start)
+            if removed_at < end and not is_listening:
+                track.set(removed_at, False, f"KubePrism dropped {machine}")
+        return track
+
+    def _record_api_states(self, history: ControlPlaneHistory) -> None:
+        servers, listed = history.servers, history.listed
+        timeout_s = self.parameters.value("etcd.request-timeout")
+        leaderships = self.etcd.leaderships if self.etcd else []
+        leader_losses = [leadership.end for leadership in leaderships if leadership.end < self.horizon]
+        over_quota = self.faults.get_over_quota(self.etcd.spec.name if self.etcd else "")
+        changes = {
+            *collect_change_times(servers.values(), listed.values(), [over_quota, self.faults.no_pods]),
+            *leader_losses,
+        }
+        changes |= {end + timeout_s for end in leader_losses}
+        builder = IntervalBuilder(self.api.name)
+        for now in sorted(t for t in changes if t < self.horizon):
+            serving_servers = [member for member, server in servers.items() if server.at(now)]
+            unresponsive = [
+                member for member in servers if member not in serving_servers and listed[member].at(now)
+            ]
+            if not serving_servers:
+                state = State.DOWN
+                server_cause = next((server.cause_at(now) for server in servers.values()), "")
+                reason = _describe_etcd_outage(self.etcd, now) or server_cause
+            elif over_quota.at(now):
+                state = State.DOWN
+                reason = f"reads succeed, writes are rejected: {over_quota.cause_at(now)}"
+            elif self.faults.no_pods.at(now):
+                state = State.DEGRADED
+                reason = self.faults.no_pods.cause_at(now)
+            elif unresponsive:
+                state = State.DEGRADED
+                slowest = max(unresponsive, key=lambda member: servers[member].next_at(now, True))
+                reason = f"KubePrism still lists unresponsive {slowest}: {servers[slowest].cause_at(now)}"
+            elif any(end <= now < end + timeout_s for end in leader_losses):
+                state = State.DEGRADED
+                reason = "requests in flight to the lost etcd leader wait for their 7 s timeout"
+            else:
+                state = State.UP
+                reason = f"served by {', '.join(serving_servers)}"
+            builder.set_state(now, state, reason)
+            history.responding.set(now, bool(serving_servers), reason)
+        history.intervals = builder.build(self.horizon)
 
 
 def find_unchanged_contact(
@@ -206,19 +332,21 @@ def watch_nodes(
         parameters,
         history.contact,
         controller,
-        api_up=history.responding,
-        streams=streams,
-        horizon=horizon,
-        known=history.known_outages,
+        history.responding,
+        streams,
+        horizon,
+        history.known_outages,
     )
     history.evictions, history.node_outages = lifecycle.evictions, lifecycle.node_outages
     history.node_events = lifecycle.events
     history.no_pods = faults.no_pods
-    history.no_node = {member: build_missing_node_track(member, faults) for member in faults.no_node}
+    history.no_node = {member: build_missing_node_track(member, faults) for member in faults.effects.no_node}
     for name, node_missing in history.no_node.items():
-        for deleted_at in iter_orphan_deletions(
-            name, node_missing, controller, api_up=history.responding, parameters=parameters, streams=streams
-        ):
+        for start, end, _ in list_windows(node_missing):
+            wait_s = draw(parameters, "node.orphans", streams.get(f"{name}/orphans"))
+            deleted_at = find_all_true_time(start + wait_s, controller, history.responding)
+            if deleted_at >= end:
+                continue
             history.orphaned.append((deleted_at, name))
             kubelet_learns_at = history.find_pod_sync_time(name, deleted_at)
             history.evictions.setdefault(name, []).append((deleted_at, kubelet_learns_at))
@@ -236,12 +364,8 @@ def simulate_secondary_api(
     horizon: float,
 ) -> list[Interval]:
     """Return the states of an API service other than the Kubernetes API, assuming the same start-up times."""
-    servers = []
-    for member in api.members:
-        stopped = build_api_server_outages(api.name, member, faults, parameters, streams)
-        servers.append(
-            _simulate_api_server(member, api, stopped, parameters, faults, store, streams, horizon)
-        )
+    simulation = _ApiSimulation(api, parameters, faults, store, streams, horizon)
+    servers = [simulation.simulate_server(member)[0] for member in api.members]
     builder = IntervalBuilder(api.name)
     for start, _, serving, cause in union_tracks(*servers, Track(False)).spans(horizon):
         builder.set_state(start, State.UP if serving else State.DOWN, cause)
@@ -253,100 +377,6 @@ def _find_controller_manager(topology: Topology) -> Service | None:
     controllers = [service for service in topology.services if service.role == "controller"]
     named = [service for service in controllers if service.name.removeprefix("kube-") == "controller-manager"]
     return next(iter(named or controllers), None)
-
-
-def _simulate_controller(
-    service: Service,
-    parameters: Parameters,
-    servers: dict[str, Track[bool]],
-    history: ControlPlaneHistory,
-    streams: RandomStreams,
-    horizon: float,
-) -> Track[bool]:
-    """Return when a controller-manager is leader. Its 15 s lease outlasts short API outages.
-
-    ``servers`` tracks whether each API server accepts writes, which lease renewal needs. The first leader is
-    random. A leader whose local API server stays unresponsive is replaced after 15-20 s.
-    """
-    members = [member for member in service.members if member in servers]
-    has_leader: Track[bool] = Track(True)
-    if not members:
-        return has_leader
-    rng = streams.borrow(f"{service.name}/leader")
-    leader = members[int(rng.integers(len(members)))]
-    failover = parameters.distribution("controller.failover")
-    now = 0.0
-    while now < horizon:
-        lost_at = servers[leader].next_at(now, False)
-        restored_at = servers[leader].next_at(lost_at, True) if lost_at < FOREVER else FOREVER
-        if lost_at >= horizon:
-            break
-        lease_expired_at = lost_at + float(failover.sample(rng))
-        now = restored_at
-        if restored_at > lease_expired_at:
-            has_leader.set(lost_at, False, f"the {service.name} leader on {leader} is lost")
-            available_at = {member: servers[member].next_at(lease_expired_at, True) for member in members}
-            leader = min(available_at, key=lambda member: available_at[member])
-            now = available_at[leader]
-            if now < horizon:
-                has_leader.set(now, True, f"the {service.name} on {leader} is leader")
-                text = f"the {service.name} on {leader} is leader after {humanize_duration(now - lost_at)}"
-                history.events.append(Event(now, service.name, text, "controller"))
-    return has_leader
-
-
-def _simulate_api_server(
-    machine: str,
-    api: Service,
-    process_down: Track[bool],
-    parameters: Parameters,
-    faults: FaultTracks,
-    etcd: RaftHistory | None,
-    streams: RandomStreams,
-    horizon: float,
-) -> Track[bool]:
-    """Return when one API server is serving."""
-    stream = f"{machine}/apiserver"
-    startup_time = parameters.distribution("apiserver.start")
-    reconnect_time = parameters.distribution("apiserver.etcd-return")
-    power = faults.get_power(machine)
-    broken = faults.get_broken(api.name)
-    frozen = union_tracks(faults.get_frozen(machine), process_down)
-    track: Track[bool] = Track(True)
-    times = {
-        *collect_change_times([power]),
-        *collect_change_times([frozen, broken]),
-        *(etcd.list_change_times() if etcd else ()),
-    }
-    transfers = {event.time for event in etcd.log if event.kind == "transfer"} if etcd else set()
-    started_at: float | None = 0.0
-    was_working = True
-    transferring = False
-    for now in sorted(t for t in times if t < horizon):
-        if power.at(now) is not State.UP or broken.at(now):
-            cause = power.cause_at(now) if power.at(now) is not State.UP else broken.cause_at(now)
-            started_at = None
-            track.set(now, False, cause)
-            was_working = transferring = False
-            continue
-        if started_at is None:
-            startup_s = float(startup_time.sample(streams.get(stream)))
-            started_at = faults.find_kubelet_up_time(machine, now) + startup_s
-        has_leader, reason = follows_leader(etcd, machine, now)
-        is_working = has_leader and not frozen.at(now)
-        if is_working and not was_working:
-            reconnect_s = float(reconnect_time.sample(streams.get(stream)))
-            restored_at = now if transferring else now + reconnect_s
-            track.set(max(started_at, restored_at), True, f"the API server on {machine} is serving")
-        elif not is_working:
-            # Writes wait during a leadership transfer instead of failing, so no client backs off.
-            if frozen.at(now):
-                transferring = False
-            elif was_working:
-                transferring = now in transfers
-            track.set(now, False, frozen.cause_at(now) if frozen.at(now) else reason)
-        was_working = is_working
-    return track
 
 
 def follows_leader(etcd: RaftHistory | None, machine: str, now: float) -> tuple[bool, str]:
@@ -362,78 +392,6 @@ def follows_leader(etcd: RaftHistory | None, machine: str, now: float) -> tuple[
     if environment.voting[machine].at(now) and environment.are_connected(leadership.leader, machine, now):
         return True, ""
     return False, f"the etcd member on {machine} does not follow {leadership.leader}"
-
-
-def _simulate_kubeprism(
-    machine: str,
-    api: str,
-    etcd: str,
-    server: Track[bool],
-    faults: FaultTracks,
-    parameters: Parameters,
-    streams: RandomStreams,
-) -> Track[bool]:
-    """Return when KubePrism lists an API server. An unresponsive one is removed after 15-35 s."""
-    removal = parameters.distribution("kubeprism.removal")
-    track: Track[bool] = Track(True)
-    rng = streams.borrow(f"{machine}/kubeprism")
-    for start, end, serving, cause in server.spans(FOREVER):
-        if serving:
-            track.set(start, True, cause)
-        else:
-            removed_at = start + float(removal.sample(rng))
-            if removed_at < end and not is_listening_but_failing(api, etcd, machine, faults, start):
-                track.set(removed_at, False, f"KubePrism dropped {machine}")
-    return track
-
-
-def _record_api_states(
-    api: Service,
-    history: ControlPlaneHistory,
-    parameters: Parameters,
-    faults: FaultTracks,
-    etcd: RaftHistory | None,
-    horizon: float,
-) -> None:
-    servers, listed = history.servers, history.listed
-    timeout_s = parameters.value("etcd.request-timeout")
-    leaderships = etcd.leaderships if etcd else []
-    leader_losses = [leadership.end for leadership in leaderships if leadership.end < horizon]
-    over_quota = faults.get_over_quota(etcd.spec.name if etcd else "")
-    changes = {
-        *collect_change_times(servers.values(), listed.values(), [over_quota, faults.no_pods]),
-        *leader_losses,
-    }
-    changes |= {end + timeout_s for end in leader_losses}
-    builder = IntervalBuilder(api.name)
-    for now in sorted(t for t in changes if t < horizon):
-        serving_servers = [member for member, server in servers.items() if server.at(now)]
-        unresponsive = [
-            member for member in servers if member not in serving_servers and listed[member].at(now)
-        ]
-        if not serving_servers:
-            state = State.DOWN
-            server_cause = next((server.cause_at(now) for server in servers.values()), "")
-            reason = _describe_etcd_outage(etcd, now) or server_cause
-        elif over_quota.at(now):
-            state = State.DOWN
-            reason = f"reads succeed, writes are rejected: {over_quota.cause_at(now)}"
-        elif faults.no_pods.at(now):
-            state = State.DEGRADED
-            reason = faults.no_pods.cause_at(now)
-        elif unresponsive:
-            state = State.DEGRADED
-            last_to_recover = max(unresponsive, key=lambda member: servers[member].next_at(now, True))
-            reason = f"KubePrism still lists unresponsive {last_to_recover}: {servers[last_to_recover].cause_at(now)}"
-        elif any(end <= now < end + timeout_s for end in leader_losses):
-            state = State.DEGRADED
-            reason = "requests in flight to the lost etcd leader wait for their 7 s timeout"
-        else:
-            state = State.UP
-            reason = f"served by {', '.join(serving_servers)}"
-        builder.set_state(now, state, reason)
-        history.responding.set(now, bool(serving_servers), reason)
-    history.intervals = builder.build(horizon)
 
 
 def _describe_etcd_outage(etcd: RaftHistory | None, now: float) -> str:

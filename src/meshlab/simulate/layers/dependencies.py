@@ -13,16 +13,14 @@ from dataclasses import dataclass
 from functools import cache
 from typing import TYPE_CHECKING
 
-from meshlab.model.components import Component, Workload
+from meshlab.model.components import Workload
 from meshlab.model.health.serving import (
-    BooleanConditions,
     list_dependency_edges,
     storage_available,
 )
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, IntervalBuilder
-from meshlab.simulate.layers.faults import FaultTracks, windows_to_track
-from meshlab.simulate.scenario.scenario import FOREVER
+from meshlab.simulate.layers.faults import ClusterInstant, FaultTracks, windows_to_track
 from meshlab.simulate.tracks import Track, collect_change_times, union_tracks
 
 if TYPE_CHECKING:
@@ -32,16 +30,10 @@ if TYPE_CHECKING:
 
 
 @dataclass
-class _StorageInstant(BooleanConditions):
+class _StorageInstant(ClusterInstant):
     """The storage nodes at one instant. `outages` has whether each affected machine's disks are out of reach."""
 
-    topology: Topology
-    faults: FaultTracks
     outages: dict[str, Track[bool]]
-    now: float
-
-    def works(self, component: Component) -> bool:
-        return not self.faults.get_broken(component.name).at(self.now)
 
     def running(self, machine: str) -> bool:
         return machine not in self.outages or not self.outages[machine].at(self.now)
@@ -56,16 +48,14 @@ def _build_storage_outage(topology: Topology, storage: ReplicatedStorage, faults
             name in affected
             for affected in (faults.power, faults.frozen, faults.disk_stalled, faults.no_disk)
         ):
-            power = faults.get_power(name).spans(FOREVER)
-            windows = [(start, end, cause) for start, end, state, cause in power if state is not State.UP]
             outages[name] = union_tracks(
-                windows_to_track([*windows, *faults.no_disk.get(name, ())]),
+                windows_to_track([*faults.list_power_outages(name), *faults.no_disk.get(name, ())]),
                 faults.get_frozen(name),
                 faults.get_disk_stalled(name),
             )
     track = Track(False)
     for now in collect_change_times(outages.values(), faults.broken.values()):
-        is_blocked = not storage_available(_StorageInstant(topology, faults, outages, now), storage)
+        is_blocked = not storage_available(_StorageInstant(topology, faults, now, outages), storage)
         track.set(now, is_blocked, f"too many of the nodes that hold {storage} are down")
     return track
 

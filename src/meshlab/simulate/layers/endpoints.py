@@ -13,7 +13,7 @@ from meshlab.model.health.serving import find_backend_api
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, IntervalBuilder
 from meshlab.simulate.layers.control_plane import ControlPlaneHistory, follows_leader
-from meshlab.simulate.layers.faults import FaultTracks, windows_to_track
+from meshlab.simulate.layers.faults import FaultTracks, draw, list_windows, windows_to_track
 from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import Track, collect_change_times, subtract_track, union_tracks
 
@@ -71,12 +71,9 @@ def simulate_endpoint(
 
 def _apply_health_check(target: Track[bool], parameters: Parameters, rng: Generator) -> Track[bool]:
     """Return when a load balancer routes to a target. It removes a failed target only after a detection delay."""
-    detection = parameters.distribution("endpoint.health-check")
     removals = []
-    for start, end, healthy, cause in target.spans(FOREVER):
-        if healthy:
-            continue
-        removed_at = start + float(detection.sample(rng))
+    for start, end, cause in list_windows(target, False):
+        removed_at = start + draw(parameters, "endpoint.health-check", rng)
         if removed_at < end:
             removals.append((removed_at, end, cause))
     return subtract_track(Track(True), windows_to_track(removals))
@@ -126,7 +123,7 @@ def _draw_lease_expiry(
     lost_at: float, parameters: Parameters, etcd: RaftHistory | None, rng: Generator
 ) -> float:
     if etcd is None:
-        return lost_at + float(parameters.distribution("endpoint.health-check").sample(rng))
+        return lost_at + draw(parameters, "endpoint.health-check", rng)
     # The client renews after a third of the TTL, and a new etcd leader restarts every lease.
     ttl = parameters.value("endpoint.vip-lease")
     expiry = lost_at + ttl * (1 - rng.random() / 3)

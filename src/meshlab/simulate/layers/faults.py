@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from meshlab.base.units import humanize_duration
+from meshlab.model.health.serving import BooleanConditions
 from meshlab.model.health.shortages import get_chain_shortages
 from meshlab.model.network.heartbeats import cuts_path
 from meshlab.model.network.internet import Hop, cuts_off_gateway, get_internet_routes
@@ -22,6 +23,9 @@ from meshlab.simulate.scenario.scenario import FOREVER, Scenario, collect_effect
 from meshlab.simulate.tracks import Track, union_tracks
 
 if TYPE_CHECKING:
+    from numpy.random import Generator
+
+    from meshlab.model.components import Component
     from meshlab.model.topology import Topology
     from meshlab.simulate.parameters import Parameters
     from meshlab.simulate.streams import RandomStreams
@@ -35,38 +39,28 @@ class FaultTracks:
     - ``frozen``, ``disk_stalled``: whether a machine is paused, and whether its disk writes block.
     - ``broken``: whether a component other than a machine has failed.
     - ``halted``: by workload, whether the external blockchain network has stopped.
-    - ``disk_losses``, ``no_disk``: (machine, time, duration) of each loss, and the windows until replacement.
+    - ``no_disk``: the windows from the loss of a data disk until its replacement.
     - ``clean_stops``: the times of graceful shutdowns.
     - ``crashed``, ``paused``: faults of single processes on running machines.
     - ``over_quota``: whether an etcd cluster has exceeded its storage quota.
     - ``audit_blocked``: whether a Vault server cannot write its audit log.
     - ``mtu_blackhole``: whether large packets between a machine and the control plane are dropped.
 
-    `Effects` describes the other fields.
+    ``effects`` has the faults as the scenario states them, and the reboots of rolling operations.
     """
 
+    effects: Effects
     power: dict[str, Track[State]] = field(default_factory=dict)
-    powered_off: dict[str, list[Window]] = field(default_factory=dict)
     frozen: dict[str, Track[bool]] = field(default_factory=dict)
     broken: dict[str, Track[bool]] = field(default_factory=dict)
     halted: dict[str, Track[bool]] = field(default_factory=dict)
-    disk_losses: list[tuple[str, float, float]] = field(default_factory=list)
     clean_stops: dict[str, set[float]] = field(default_factory=dict)
     crashed: dict[Process, list[Window]] = field(default_factory=dict)
     paused: dict[Process, Track[bool]] = field(default_factory=dict)
     disk_stalled: dict[str, Track[bool]] = field(default_factory=dict)
     over_quota: dict[str, Track[bool]] = field(default_factory=dict)
     kubelet_down: dict[str, Track[bool]] = field(default_factory=dict)
-    removed: dict[Process, list[Window]] = field(default_factory=dict)
-    """When a member is removed from its Raft group."""
-    sealed: dict[Process, list[Window]] = field(default_factory=dict)
     audit_blocked: dict[Process, Track[bool]] = field(default_factory=dict)
-    rewound: dict[str, list[tuple[float, float]]] = field(default_factory=dict)
-    """By blockchain workload, the (time, seconds of blocks lost) of each rollback."""
-    no_node: dict[str, list[Window]] = field(default_factory=dict)
-    """When a machine's Node object is deleted."""
-    dead_voters: dict[str, list[Window]] = field(default_factory=dict)
-    """By Raft group, the windows of voters that were added but never start."""
     mtu_blackhole: dict[str, Track[bool]] = field(default_factory=dict)
     no_disk: dict[str, list[Window]] = field(default_factory=dict)
     no_pods: Track[bool] = field(default_factory=lambda: _NEVER)
@@ -85,6 +79,14 @@ class FaultTracks:
 
     def get_power(self, machine: str) -> Track[State]:
         return self.power.get(machine) or _ALWAYS_UP
+
+    def list_power_outages(self, machine: str) -> list[Window]:
+        """Return when a machine is off and when it is booting, as separate windows."""
+        spans = self.get_power(machine).spans(FOREVER)
+        return [(start, end, cause) for start, end, state, cause in spans if state is not State.UP]
+
+    def list_failures(self, component: str) -> list[Window]:
+        return list_windows(self.get_broken(component))
 
     def get_frozen(self, machine: str) -> Track[bool]:
         return self.frozen.get(machine) or _NEVER
@@ -123,53 +125,62 @@ _ALWAYS_UP: Track[State] = Track(State.UP)
 _NEVER: Track[bool] = Track(False)
 
 
+@dataclass
+class ClusterInstant(BooleanConditions):
+    """The cluster at one instant of a replicate, as the availability rules of `model.health.serving` query it."""
+
+    topology: Topology
+    faults: FaultTracks
+    now: float
+
+    def works(self, component: Component) -> bool:
+        return not self.faults.get_broken(component.name).at(self.now)
+
+    def running(self, machine: str) -> bool:
+        return self.faults.get_power(machine).at(self.now) is State.UP
+
+    def reaches_internet(self, machine: str) -> bool:
+        return not self.faults.get_offline(machine).at(self.now)
+
+
+def draw(parameters: Parameters, name: str, rng: Generator) -> float:
+    """Return one random value of a parameter."""
+    return float(parameters.distribution(name).sample(rng))
+
+
 def apply_faults(
-    topology: Topology,
-    scenario: Scenario,
-    parameters: Parameters,
-    streams: RandomStreams,
+    topology: Topology, scenario: Scenario, parameters: Parameters, streams: RandomStreams
 ) -> FaultTracks:
     """Build the fault tracks. Each boot draws its duration from ``machine.<name>.boot``."""
     sorted_faults = sorted(scenario.faults, key=lambda f: f.at)
-    fault_effects = collect_effects(sorted_faults, topology)
+    effects = collect_effects(sorted_faults, topology)
     faults = FaultTracks(
-        powered_off=fault_effects.powered_off,
-        disk_losses=fault_effects.disks,
-        clean_stops=fault_effects.clean_stops,
-        removed=fault_effects.removed,
-        sealed=fault_effects.sealed,
-        audit_blocked={
-            process: windows_to_track(periods) for process, periods in fault_effects.audit_blocked.items()
-        },
-        rewound=fault_effects.rewound,
-        no_node=fault_effects.no_node,
-        dead_voters=fault_effects.dead_voters,
-        no_pods=windows_to_track(fault_effects.no_pods),
-        traffic=TrafficHistory(fault_effects.requests, fault_effects.internet),
+        effects,
+        clean_stops=effects.clean_stops,
+        audit_blocked=_build_tracks(effects.audit_blocked),
+        no_pods=windows_to_track(effects.no_pods),
+        traffic=TrafficHistory(effects.requests, effects.internet),
+        events=[Event(fault.at, fault.names[0], str(fault), "fault") for fault in sorted_faults],
+        broken=_build_tracks(effects.failed),
+        frozen=_build_tracks(effects.frozen),
+        halted=_build_tracks(effects.halted),
+        disk_stalled=_build_tracks(effects.stalled),
+        over_quota=_build_tracks(effects.full),
+        mtu_blackhole=_build_tracks(effects.mtu_black_holes),
+        crashed={process: merge_windows(periods) for process, periods in effects.crashed.items()},
+        paused=_build_tracks(effects.paused),
+        kubelet_down=_build_kubelet_tracks(effects, parameters, streams),
+        no_disk=_build_disk_outages(effects, topology, parameters, streams),
+        offline=_build_offline_tracks(effects, topology),
     )
-    faults.events = [Event(fault.at, fault.names[0], str(fault), "fault") for fault in sorted_faults]
-    for tracks, windows in (
-        (faults.broken, fault_effects.failed),
-        (faults.frozen, fault_effects.frozen),
-        (faults.halted, fault_effects.halted),
-        (faults.disk_stalled, fault_effects.stalled),
-        (faults.over_quota, fault_effects.full),
-        (faults.mtu_blackhole, fault_effects.mtu_black_holes),
-    ):
-        tracks.update({name: windows_to_track(periods) for name, periods in windows.items()})
-    faults.crashed = {process: merge_windows(periods) for process, periods in fault_effects.crashed.items()}
-    faults.paused = {process: windows_to_track(periods) for process, periods in fault_effects.paused.items()}
-    faults.kubelet_down = _build_kubelet_tracks(fault_effects, parameters, streams)
-    faults.no_disk = _build_disk_outages(fault_effects, topology, parameters, streams)
     discovery = topology.discovery
     # A discovery service fails with the component that hosts it, such as Omni.
     if discovery and discovery.within and discovery.within in faults.broken:
         faults.broken.setdefault(discovery.name, faults.broken[discovery.within])
-    faults.offline = _build_offline_tracks(fault_effects, topology)
     for site, hops in get_chain_shortages(topology).narrowed_hops.items():
-        faults.saturated[site] = [w for hop in hops.values() for w in list_hop_outages(hop, fault_effects)]
+        faults.saturated[site] = [w for hop in hops.values() for w in list_hop_outages(hop, effects)]
     for machine in topology.machines:
-        if machine.name in faults.powered_off:
+        if machine.name in faults.effects.powered_off:
             _update_power(faults, machine.name, topology, parameters, streams)
     return faults
 
@@ -184,7 +195,7 @@ def apply_reboot(
     streams: RandomStreams,
 ) -> None:
     """Add the graceful reboot of a rolling operation to `faults`."""
-    faults.powered_off.setdefault(machine, []).append((time, time, cause))
+    faults.effects.powered_off.setdefault(machine, []).append((time, time, cause))
     faults.clean_stops.setdefault(machine, set()).add(time)
     _update_power(faults, machine, topology, parameters, streams)
 
@@ -200,7 +211,7 @@ def _update_power(
     boot = parameters.distribution(f"machine.{machine}.boot")
     rng = streams.borrow(f"{machine}/boot")
     faults.power[machine] = _build_power_track(
-        faults.powered_off[machine], lambda: float(boot.sample(rng)), disks_locked
+        faults.effects.powered_off[machine], lambda: float(boot.sample(rng)), disks_locked
     )
 
 
@@ -212,9 +223,9 @@ def measure_halts(topology: Topology, scenario: Scenario) -> dict[str, float]:
     }
 
 
-def list_hop_outages(hop: Hop, fault_effects: Effects) -> list[Window]:
+def list_hop_outages(hop: Hop, effects: Effects) -> list[Window]:
     """Return when all redundant components of one hop to the internet have failed. The last failure is the cause."""
-    outages, *others = (merge_windows(fault_effects.failed.get(part.name, [])) for part in hop)
+    outages, *others = (merge_windows(effects.failed.get(part.name, [])) for part in hop)
     for windows in others:
         outages = [
             (max(start, since), min(end, until), cause if start > since else other_cause)
@@ -225,13 +236,13 @@ def list_hop_outages(hop: Hop, fault_effects: Effects) -> list[Window]:
     return outages
 
 
-def _build_offline_tracks(fault_effects: Effects, topology: Topology) -> dict[str, Track[bool]]:
+def _build_offline_tracks(effects: Effects, topology: Topology) -> dict[str, Track[bool]]:
     routes = get_internet_routes(topology)
-    cut_paths = [path for path in fault_effects.paths if cuts_path(path.loss, 2 * path.latency)]
-    cut_uplinks = [fault for fault in fault_effects.internet if cuts_path(fault.loss, 2 * fault.latency)]
+    cut_paths = [path for path in effects.paths if cuts_path(path.loss, 2 * path.latency)]
+    cut_uplinks = [fault for fault in effects.internet if cuts_path(fault.loss, 2 * fault.latency)]
     tracks = {}
     for site, hops in routes.hops.items():
-        outages = [window for hop in hops for window in list_hop_outages(hop, fault_effects)]
+        outages = [window for hop in hops for window in list_hop_outages(hop, effects)]
         outages += [fault.window for fault in cut_uplinks if site in fault.sites]
         # A partition matters only to a site that reaches the internet through another site.
         partitions = cut_paths if routes.gateways[site] else []
@@ -254,37 +265,36 @@ def compute_service_restart(crashed_at: float, fixed_at: float, parameters: Para
 
 
 def _build_kubelet_tracks(
-    fault_effects: Effects, parameters: Parameters, streams: RandomStreams
+    effects: Effects, parameters: Parameters, streams: RandomStreams
 ) -> dict[str, Track[bool]]:
     """Return when each kubelet is down. Talos restarts a kubelet that exits, but not one that hangs."""
     outages: dict[str, list[Window]] = {}
-    for (component, machine), windows in fault_effects.crashed.items():
+    for (component, machine), windows in effects.crashed.items():
         if component == KUBELET:
             outages[machine] = [
                 (at, compute_service_restart(at, until, parameters), reason)
                 for at, until, reason in merge_windows(windows)
             ]
-    for (component, machine), windows in fault_effects.paused.items():
+    for (component, machine), windows in effects.paused.items():
         if component == KUBELET:
             outages.setdefault(machine, []).extend(windows)
-    for machine, windows in fault_effects.mtu_black_holes.items():
+    for machine, windows in effects.mtu_black_holes.items():
         for at, until, reason in merge_windows(windows):
             # The kubelet's connection stalls at its next large message, which is a node status update.
-            status_phase = parameters.distribution("node.status-phase")
-            next_status_at = at + float(status_phase.sample(streams.get(f"{machine}/status")))
+            next_status_at = at + draw(parameters, "node.status-phase", streams.get(f"{machine}/status"))
             if next_status_at < until:
                 outages.setdefault(machine, []).append(
                     (next_status_at, until, f"{reason}: node status updates hang")
                 )
-    return {machine: windows_to_track(windows) for machine, windows in outages.items()}
+    return _build_tracks(outages)
 
 
 def _build_disk_outages(
-    fault_effects: Effects, topology: Topology, parameters: Parameters, streams: RandomStreams
+    effects: Effects, topology: Topology, parameters: Parameters, streams: RandomStreams
 ) -> dict[str, list[Window]]:
     """Return when machines lack their data disk. The replacement time is random unless the fault specifies it."""
     outages: dict[str, list[Window]] = {}
-    for machine, at, duration_s in fault_effects.disks:
+    for machine, at, duration_s in effects.disks:
         if duration_s == FOREVER:
             blockchain_nodes = (
                 service.main.name
@@ -292,21 +302,30 @@ def _build_disk_outages(
                 if machine in service.machines
             )
             stream = streams.get(f"{next(blockchain_nodes, machine)}/disk")
-            duration_s = float(parameters.distribution("disk.replace").sample(stream))
+            duration_s = draw(parameters, "disk.replace", stream)
         outages.setdefault(machine, []).append(
             (at, at + duration_s, f"{machine} lost its data disk at {humanize_duration(at)}")
         )
     return outages
 
 
-def windows_to_track(windows: list[Window]) -> Track[bool]:
-    """Return a track that is true during the windows."""
+def windows_to_track(windows: list[Window], end_cause: str = "") -> Track[bool]:
+    """Return a track that is true during the windows. `end_cause` says why they end, by default through a repair."""
     track: Track[bool] = Track(False)
     for start, end, cause in merge_windows(windows):
         track.set(start, True, cause)
         if end < FOREVER:
-            track.set(end, False, f"repaired at {humanize_duration(end)} ({cause})")
+            track.set(end, False, end_cause or f"repaired at {humanize_duration(end)} ({cause})")
     return track
+
+
+def list_windows(track: Track[bool], value: bool = True) -> list[Window]:
+    """Return the windows in which a track has a value."""
+    return [(start, end, cause) for start, end, current, cause in track.spans(FOREVER) if current == value]
+
+
+def _build_tracks[K](windows: dict[K, list[Window]]) -> dict[K, Track[bool]]:
+    return {key: windows_to_track(periods) for key, periods in windows.items()}
 
 
 def merge_windows(windows: list[Window]) -> list[Window]:

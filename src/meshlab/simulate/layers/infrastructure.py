@@ -13,7 +13,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from meshlab.model.states import State
 from meshlab.simulate.layers.control_plane import (
     ControlPlaneHistory,
     find_unchanged_contact,
@@ -21,7 +20,7 @@ from meshlab.simulate.layers.control_plane import (
     update_contact,
     watch_nodes,
 )
-from meshlab.simulate.layers.faults import FaultTracks, apply_faults, apply_reboot, merge_windows
+from meshlab.simulate.layers.faults import FaultTracks, apply_faults, apply_reboot, draw, merge_windows
 from meshlab.simulate.layers.members import exclude_removals, get_removal_outages
 from meshlab.simulate.layers.overlay import OverlayHistory, build_overlay
 from meshlab.simulate.layers.processes import build_etcd_outages, wait_for_image
@@ -86,7 +85,7 @@ class Infrastructure:
             update_contact(self.control, machine, self.faults, self.overlay)
             self._is_complete = False
         is_shared = (
-            machine in self.faults.no_node
+            machine in self.faults.effects.no_node
             or any(machine in group.voters for group in self.topology.raft_groups)
             or any(machine in workload.machines for workload in self.topology.workloads)
         )
@@ -117,15 +116,9 @@ class Infrastructure:
                 self.etcd_groups[spec.name] = self.simulate_group(spec, members, voting, earlier=earlier)
                 self.etcd_running |= {(spec.name, machine): track for machine, track in members.items()}
         etcd = next(iter(self.etcd_groups.values()), None)
+        horizon = self.scenario.horizon
         self.control = run_control_plane(
-            topology,
-            parameters,
-            faults,
-            self.overlay,
-            etcd,
-            streams,
-            self.scenario.horizon,
-            unchanged_contact,
+            topology, parameters, faults, self.overlay, etcd, streams, horizon, unchanged_contact
         )
 
     def simulate_group(
@@ -160,15 +153,11 @@ def _build_etcd_tracks(
     """Return when each etcd member is running: its machine is up, its data is intact and it is not stopped."""
     tracks: dict[str, Track[bool]] = {}
     for member in spec.voters:
-        power = faults.get_power(member).spans(FOREVER)
-        windows = [(start, end, cause) for start, end, state, cause in power if state is not State.UP]
-        failures = faults.get_broken(spec.name).spans(FOREVER)
-        windows += [(start, end, cause) for start, end, is_broken, cause in failures if is_broken]
-        for machine, at, duration_s in faults.disk_losses:
+        windows = faults.list_power_outages(member) + faults.list_failures(spec.name)
+        for machine, at, duration_s in faults.effects.disks:
             if machine == member:
-                replacement = parameters.distribution("etcd.member-replace")
                 if duration_s == FOREVER:  # The fault leaves the time to replace the member open.
-                    duration_s = float(replacement.sample(streams.get(f"{member}/etcd-member")))
+                    duration_s = draw(parameters, "etcd.member-replace", streams.get(f"{member}/etcd-member"))
                 outage = (at, at + duration_s, f"{member} lost its disk")
                 image = ""  # etcd's image is not in the spec.
                 windows.append(wait_for_image(image, member, outage, topology, faults, parameters))

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 def exclude_removals(votes: Track[bool], group: str, machine: str, faults: FaultTracks) -> Track[bool]:
     """Return a member's voting track without the periods in which it is removed from the group."""
-    return subtract_track(votes, windows_to_track(faults.removed.get((group, machine), [])))
+    return subtract_track(votes, windows_to_track(faults.effects.removed.get((group, machine), [])))
 
 
 def get_removal_outages(
@@ -33,13 +33,15 @@ def get_removal_outages(
     exit_delay = parameters.value("raft.removed-ends")
     return [
         (min(at + exit_delay, until), until, cause)
-        for at, until, cause in faults.removed.get((group, machine), [])
+        for at, until, cause in faults.effects.removed.get((group, machine), [])
     ]
 
 
 def add_dead_voters(environment: RaftEnvironment, group: str, faults: FaultTracks) -> RaftEnvironment:
     """Return the environment extended by the voters that have no machine."""
-    dead_voters = {f"dead voter {n}": window for n, window in enumerate(faults.dead_voters.get(group, ()), 1)}
+    dead_voters = {
+        f"dead voter {n}": window for n, window in enumerate(faults.effects.dead_voters.get(group, ()), 1)
+    }
     if not dead_voters:
         return environment
     members = (*environment.members, *dead_voters)

@@ -19,13 +19,13 @@ from __future__ import annotations
 
 import heapq
 from collections import Counter, deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
-from meshlab.simulate.layers.faults import FaultTracks, windows_to_track
+from meshlab.simulate.layers.faults import FaultTracks, list_windows, windows_to_track
 from meshlab.simulate.scenario.kinds.interface import KUBELET
 from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import Track
@@ -87,26 +87,28 @@ def simulate_node_lifecycle(
     lifecycle = NodeLifecycle(evictions={}, events=[])
     outages = lifecycle.node_outages
     known = {} if known is None else known
+    phase, monitor = (parameters.distribution(f"node.{name}") for name in ("lease-phase", "monitor"))
+    grace_s = parameters.value("node.grace")
+
+    def iter_outages(machine: str, zone: str) -> Iterator[tuple[NodeOutage, Event]]:
+        """Yield the outages that last long enough for the node to become Unknown."""
+        rng = streams.borrow(f"{machine}/lease")
+        for start, end, _ in list_windows(contact[machine], False):
+            if start >= horizon:
+                break
+            due = start + grace_s - float(phase.sample(rng)) + float(monitor.sample(rng))
+            unknown_at = find_all_true_time(due, controller, api_up)
+            if unknown_at < min(end, horizon):
+                event = Event(unknown_at, machine, f"node {machine} is Unknown: lease expired", "node")
+                yield NodeOutage(machine, zone, start, end, unknown_at), event
+
     for machine in topology.machines:
         if machine.name in contact:
             zone = machine.zone or machine.site
-            track = contact[machine.name]
-            if (machine.name, track) not in known:
-                text = f"node {machine.name} is Unknown: lease expired"
-                known[machine.name, track] = [
-                    (outage, Event(outage.unknown_at, machine.name, text, "node"))
-                    for outage in _iter_node_outages(
-                        machine.name,
-                        zone,
-                        contact=track,
-                        parameters=parameters,
-                        controller=controller,
-                        api_up=api_up,
-                        streams=streams,
-                        horizon=horizon,
-                    )
-                ]
-            for outage, event in known[machine.name, track]:
+            key = (machine.name, contact[machine.name])
+            if key not in known:
+                known[key] = list(iter_outages(machine.name, zone))
+            for outage, event in known[key]:
                 outages.append(NodeOutage(machine.name, zone, outage.start, outage.end, outage.unknown_at))
                 lifecycle.events.append(event)
     zone_sizes = Counter(machine.zone or machine.site for machine in topology.machines)
@@ -126,7 +128,7 @@ def simulate_node_lifecycle(
 def build_missing_node_track(machine: str, faults: FaultTracks) -> Track[bool]:
     """Return when a machine has no Node object. A restarted kubelet registers again, even during the fault."""
     windows = []
-    for at, until, cause in faults.no_node.get(machine, ()):
+    for at, until, cause in faults.effects.no_node.get(machine, ()):
         boot_times = (time for time, state, _ in faults.get_power(machine).changes() if state is State.UP)
         restart_times = (
             faults.find_kubelet_up_time(machine, time) for time, _, _ in faults.get_crashes(KUBELET, machine)
@@ -134,45 +136,6 @@ def build_missing_node_track(machine: str, faults: FaultTracks) -> Track[bool]:
         registrations = [time for time in (*boot_times, *restart_times) if time > at]
         windows.append((at, min([until, *registrations]), cause))
     return windows_to_track(windows)
-
-
-def iter_orphan_deletions(
-    machine: str,
-    node_missing: Track[bool],
-    controller: Track[bool],
-    api_up: Track[bool],
-    parameters: Parameters,
-    streams: RandomStreams,
-) -> Iterator[float]:
-    """Yield the times at which a machine's pods are deleted because its Node object is missing."""
-    for start, end, missing, _ in node_missing.spans(FOREVER):
-        if missing:
-            wait = parameters.distribution("node.orphans").sample(streams.get(f"{machine}/orphans"))
-            deleted_at = find_all_true_time(start + float(wait), controller, api_up)
-            if deleted_at < end:
-                yield deleted_at
-
-
-def _iter_node_outages(
-    machine: str,
-    zone: str,
-    contact: Track[bool],
-    parameters: Parameters,
-    controller: Track[bool],
-    api_up: Track[bool],
-    streams: RandomStreams,
-    horizon: float,
-) -> Iterable[NodeOutage]:
-    """Yield the outages that last long enough for the node to become Unknown."""
-    rng = streams.borrow(f"{machine}/lease")
-    phase, monitor = (parameters.distribution(f"node.{name}") for name in ("lease-phase", "monitor"))
-    for start, end, in_contact, _ in contact.spans(FOREVER):
-        if in_contact or start >= horizon:
-            continue
-        due = start + parameters.value("node.grace") - float(phase.sample(rng)) + float(monitor.sample(rng))
-        unknown_at = find_all_true_time(due, controller, api_up)
-        if unknown_at < min(end, horizon):
-            yield NodeOutage(machine, zone, start, end, unknown_at)
 
 
 def find_all_true_time(time: float, *tracks: Track[bool]) -> float:
@@ -205,9 +168,7 @@ def _apply_taints(
         while upcoming and upcoming[0].unknown_at <= now:
             unreachable.append(upcoming.popleft())
         unreachable = [outage for outage in unreachable if now < outage.end]
-        unhealthy_counts: dict[str, int] = {}
-        for outage in unreachable:
-            unhealthy_counts[outage.zone] = unhealthy_counts.get(outage.zone, 0) + 1
+        unhealthy_counts = Counter(outage.zone for outage in unreachable)
         if unhealthy_counts == zone_sizes:  # All zones are down.
             for outage in unreachable:
                 outage.tainted_at = FOREVER

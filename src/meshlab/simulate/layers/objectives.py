@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, Service
 from meshlab.model.health.serving import (
-    BooleanConditions,
     management_available,
     mesh_available,
     needs_internet,
@@ -26,7 +25,7 @@ from meshlab.model.states import State
 from meshlab.model.timeline import Interval, IntervalBuilder, Timeline
 from meshlab.simulate.layers.clients import REQUEST_TYPES, get_client_intervals
 from meshlab.simulate.layers.control_plane import build_contact_track
-from meshlab.simulate.layers.faults import FaultTracks
+from meshlab.simulate.layers.faults import ClusterInstant, FaultTracks
 from meshlab.simulate.layers.overlay import OverlayHistory, Tunnel
 from meshlab.simulate.layers.underlay import Underlay
 from meshlab.simulate.scenario.kinds.interface import KUBELET, Process, format_process_name
@@ -77,11 +76,9 @@ def summarize_services(
     """Return the downtime statistics of each given service that appears in the timelines."""
     by_service: dict[str, ServiceOutlook] = {}
     for service in services:
-        if not any(timeline.get_intervals(service) for timeline in timelines):
-            continue
-        by_service[service] = _summarize_histories(
-            [timeline.get_intervals(service) for timeline in timelines], horizon
-        )
+        histories = [timeline.get_intervals(service) for timeline in timelines]
+        if any(histories):
+            by_service[service] = _summarize_histories(histories, horizon)
     return by_service
 
 
@@ -185,7 +182,13 @@ def build_process_intervals(
     """Return the states of the processes in `running` that a fault targets."""
     intervals: list[Interval] = []
     stuck_kubelets = ((KUBELET, machine) for machine in faults.mtu_blackhole)
-    targeted_processes = {*faults.crashed, *faults.paused, *faults.removed, *faults.sealed, *stuck_kubelets}
+    targeted_processes = {
+        *faults.crashed,
+        *faults.paused,
+        *faults.effects.removed,
+        *faults.effects.sealed,
+        *stuck_kubelets,
+    }
     for process in sorted(running.keys() & targeted_processes):
         is_running = running[process]
         paused = faults.get_paused(*process)
@@ -238,25 +241,7 @@ def build_link_intervals(topology: Topology, underlay: Underlay, horizon: float)
 
 
 @dataclass
-class _ClusterInstant(BooleanConditions):
-    """The cluster at one instant of a replicate, as the availability rules of `model.health.serving` query it."""
-
-    topology: Topology
-    faults: FaultTracks
-    now: float
-
-    def works(self, component: Component) -> bool:
-        return not self.faults.get_broken(component.name).at(self.now)
-
-    def running(self, machine: str) -> bool:
-        return _is_up(self.faults, machine, self.now)
-
-    def reaches_internet(self, machine: str) -> bool:
-        return not self.faults.get_offline(machine).at(self.now)
-
-
-@dataclass
-class _MeshInstant(_ClusterInstant):
+class _MeshInstant(ClusterInstant):
     """An instant at which a path between running machines also needs its WireGuard session.
 
     `valid_until` is the next change of any machine or tunnel that has been read. Until then, answers stay the same.
@@ -338,7 +323,7 @@ def build_mesh_intervals(
         if state is State.DOWN:
             if broken.at(now):
                 reason = broken.cause_at(now)
-            elif not any(_is_up(faults, machine.name, now) for machine in topology.control_plane):
+            elif not any(power[machine.name].at(now) is State.UP for machine in topology.control_plane):
                 reason = "no control-plane node is running"
             reason = reason or "a site has no network path to a majority of the control plane"
         elif state is State.DEGRADED:
@@ -376,10 +361,6 @@ def _explain_disconnection(
     return flow.cause_at(now)
 
 
-def _is_up(faults: FaultTracks, machine: str, now: float) -> bool:
-    return faults.get_power(machine).at(now) is State.UP
-
-
 def _select_pairs(
     key_machines: list[str], underlay: Underlay, faults: FaultTracks, overlay: OverlayHistory
 ) -> list[tuple[str, str]]:
@@ -412,7 +393,7 @@ def build_management_intervals(topology: Topology, faults: FaultTracks, horizon:
         power_tracks = [faults.get_power(n) for n in names]
         change_times = {*collect_change_times(tracks), *collect_change_times(power_tracks)}
         for now in sorted(time for time in change_times if time < horizon):
-            if not management_available(_ClusterInstant(topology, faults, now), service):
+            if not management_available(ClusterInstant(topology, faults, now), service):
                 causes = [t.cause_at(now) for t in power_tracks if t.at(now) is not State.UP]
                 causes += [t.cause_at(now) for t in tracks if t.at(now)]
                 builder.set_state(now, State.DOWN, causes[-1])

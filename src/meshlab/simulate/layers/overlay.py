@@ -34,13 +34,13 @@ from meshlab.model.network.reachability import (
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
 from meshlab.model.topology_cache import cache_per_topology
-from meshlab.simulate.layers.faults import FaultTracks, merge_windows
+from meshlab.simulate.layers.faults import FaultTracks, draw, windows_to_track
 from meshlab.simulate.layers.underlay import Underlay
 from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import Track, collect_change_times, subtract_track, union_tracks
 
 if TYPE_CHECKING:
-    from meshlab.model.components import Link, Machine
+    from meshlab.model.components import Link
     from meshlab.model.network.heartbeats import Heartbeat
     from meshlab.model.topology import Topology
     from meshlab.simulate.parameters import Parameters
@@ -131,10 +131,6 @@ class OverlayHistory:
     _path_conditions: dict[tuple[Track[bool], Track[bool]], Track[_PathCondition]] = field(
         default_factory=dict
     )
-
-    @cached_property
-    def machines(self) -> dict[str, Machine]:
-        return {machine.name: machine for machine in self.topology.machines}
 
     @property
     def events(self) -> list[Event]:
@@ -249,7 +245,7 @@ class OverlayHistory:
         losses: dict[str, _FinalLoss] = {}
         if self.topology.overlay is None or any(self.mesh_down.values):
             return losses
-        for name in self.machines.keys() - self.faults.frozen.keys():
+        for name in {machine.name for machine in self.topology.machines} - self.faults.frozen.keys():
             power = self.faults.get_power(name)
             flow = Track(True, self.underlay.causes[0])
             if power.values == [State.UP, State.DOWN]:
@@ -261,22 +257,14 @@ class OverlayHistory:
 
 
 @cache_per_topology
-def _get_blocker_cache(topology: Topology) -> dict[tuple[str, str], str]:
-    return {}
-
-
 def _find_blocker(topology: Topology, a: str, b: str) -> str:
     """Return why a tunnel never works, or an empty string."""
-    blockers = _get_blocker_cache(topology)
-    if (a, b) not in blockers:
-        link = topology.link_between(a, b)
-        black_hole = describe_black_hole(topology, link) if link is not None else ""
-        blockers[a, b] = describe_obstacle(topology, topology.machine(a), topology.machine(b)) or black_hole
-    return blockers[a, b]
+    link = topology.link_between(a, b)
+    black_hole = describe_black_hole(topology, link) if link is not None else ""
+    return describe_obstacle(topology, topology.machine(a), topology.machine(b)) or black_hole
 
 
 _ALWAYS_OPEN: Track[bool] = Track(True)
-OVERHEAD_BYTES = WIREGUARD_OVERHEAD
 
 
 def describe_black_hole(topology: Topology, link: Link) -> str:
@@ -287,9 +275,9 @@ def describe_black_hole(topology: Topology, link: Link) -> str:
     mesh = topology.overlay
     if mesh is None or not exceeds_mtu(topology, link):
         return ""
-    max_mtu = link.mtu - OVERHEAD_BYTES
+    max_mtu = link.mtu - WIREGUARD_OVERHEAD
     return (
-        f"full-size packets are dropped on {link.name}: tunnel MTU {mesh.mtu} plus {OVERHEAD_BYTES} bytes of "
+        f"full-size packets are dropped on {link.name}: tunnel MTU {mesh.mtu} plus {WIREGUARD_OVERHEAD} bytes of "
         f"overhead exceeds the link MTU {link.mtu} (set the mesh's mtu to {max_mtu}); "
         "KubeSpan peers are up, but TLS connections hang"
     )
@@ -306,16 +294,9 @@ def build_overlay(
     peers_discovered = {
         name: _build_discovery_track(name, topology, parameters, faults, streams) for name in faults.power
     }
+    timers = OverlayTimers.from_parameters(parameters)
     mesh_down = _build_mesh_outages(topology, parameters, faults, streams)
-    return OverlayHistory(
-        topology,
-        underlay,
-        faults,
-        streams,
-        timers=OverlayTimers.from_parameters(parameters),
-        peers_discovered=peers_discovered,
-        mesh_down=mesh_down,
-    )
+    return OverlayHistory(topology, underlay, faults, streams, timers, peers_discovered, mesh_down)
 
 
 def _build_discovery_track(
@@ -327,7 +308,6 @@ def _build_discovery_track(
     omni = topology.orchestrator
     is_self_hosted = discovery and discovery.within and omni and omni.hosted == "self"
     unreachable = discovery_down if is_self_hosted else union_tracks(discovery_down, faults.get_offline(name))
-    fetch = parameters.distribution("discovery.fetch")
     rng = streams.borrow(f"{name}/discovery")
     power = faults.get_power(name)
     track: Track[bool] = Track(power.at(0.0) is State.UP, power.cause_at(0.0))
@@ -337,7 +317,7 @@ def _build_discovery_track(
         elif (queried_at := unreachable.next_at(time, False)) < FOREVER:
             blocker = "down" if discovery_down.at(time) else "unreachable"
             suffix = f" (the discovery service was {blocker})" if queried_at > time else ""
-            discovered_at = queried_at + float(fetch.sample(rng))
+            discovered_at = queried_at + draw(parameters, "discovery.fetch", rng)
             track.set(discovered_at, True, f"{name} discovered its KubeSpan peers{suffix}")
     return track
 
@@ -346,28 +326,18 @@ def _build_mesh_outages(
     topology: Topology, parameters: Parameters, faults: FaultTracks, streams: RandomStreams
 ) -> Track[bool]:
     """Return when the whole mesh is down because the overlay failed or all peers were dropped."""
-    track: Track[bool] = Track(False)
-    windows: list[tuple[float, float, str]] = []
     if topology.overlay is None:
-        return track
-    for start, end, is_broken, cause in faults.get_broken(topology.overlay.name).spans(FOREVER):
-        if is_broken:
-            windows.append((start, end, cause))
+        return Track(False)
+    windows = faults.list_failures(topology.overlay.name)
     if topology.discovery is not None:
         ttl = parameters.value("discovery.ttl")
-        for start, end, is_broken, _ in faults.get_broken(topology.discovery.name).spans(FOREVER):
-            if is_broken and end < FOREVER and end - start > ttl:
-                outage_s = parameters.distribution("discovery.empty-drop").sample(
-                    streams.get("discovery/drop")
-                )
+        for start, end, _ in faults.list_failures(topology.discovery.name):
+            if end < FOREVER and end - start > ttl:
+                outage_s = draw(parameters, "discovery.empty-drop", streams.get("discovery/drop"))
                 downtime = humanize_duration(end - start)
                 cause = f"{topology.discovery.name} restarted with no peer records after {downtime}"
-                windows.append((end, end + float(outage_s), cause))
-    for start, end, cause in merge_windows(windows):
-        track.set(start, True, cause)
-        if end < FOREVER:
-            track.set(end, False, "peers have re-registered")
-    return track
+                windows.append((end, end + outage_s, cause))
+    return windows_to_track(windows, "peers have re-registered")
 
 
 class _TunnelSimulation:
@@ -382,8 +352,7 @@ class _TunnelSimulation:
         self.overlay = overlay
         self.timers = overlay.timers
         self.names = (a, b)
-        machines = overlay.machines
-        self.machines = (machines[a], machines[b])
+        self.machines = (overlay.topology.machine(a), overlay.topology.machine(b))
         self.rng = overlay.streams.borrow(f"tunnel/{a}/{b}")
         self.events: list[Event] = []
         self.same_site = self.machines[0].site == self.machines[1].site
@@ -532,14 +501,8 @@ class _TunnelSimulation:
 
     def _record_handshake(self, now: float, lost_at: float) -> str:
         a, b = self.names
-        self.events.append(
-            Event(
-                now,
-                a,
-                f"handshake of {a} and {b}, {humanize_duration(now - lost_at)} after they lost contact",
-                "handshake",
-            )
-        )
+        text = f"handshake of {a} and {b}, {humanize_duration(now - lost_at)} after they lost contact"
+        self.events.append(Event(now, a, text, "handshake"))
         return f"handshake of {a} and {b}"
 
     def _find_cause(self, a: _PeerCondition, b: _PeerCondition, path: _PathCondition) -> str:

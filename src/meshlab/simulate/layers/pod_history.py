@@ -19,8 +19,12 @@ from meshlab.model.failover import initial_placement, required_pods
 from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, IntervalBuilder
-from meshlab.simulate.layers.faults import FaultTracks, merge_windows, windows_to_track
-from meshlab.simulate.layers.processes import build_pause_track, compute_container_restart, wait_for_image
+from meshlab.simulate.layers.faults import FaultTracks, list_windows, merge_windows, windows_to_track
+from meshlab.simulate.layers.processes import (
+    build_pause_track,
+    find_restart_time,
+    wait_for_image,
+)
 from meshlab.simulate.parameters.pod_timing import PodTiming
 from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import Track, subtract_track, union_tracks
@@ -161,8 +165,8 @@ class PodHistory:
             return is_ready
         clean_stops = self._faults.clean_stops.get(machine, ())
         stale = []
-        for start, end, has_contact, cause in contact.spans(FOREVER):
-            fails_abruptly = not has_contact and start not in clean_stops and start > 0
+        for start, end, cause in list_windows(contact, False):
+            fails_abruptly = start not in clean_stops and start > 0
             just_before = max(0.0, start - 1e-6)
             if fails_abruptly and is_ready.at(just_before):
                 stale.append((start, end, cause))
@@ -231,28 +235,22 @@ class PodHistory:
         machine = binding.machine
         restart: Callable[[float, float, str], Window] = partial(self._restart, workload, binding)
         name = workload.name
-        crashes = [(s, e, cause) for s, e, broken, cause in faults.get_broken(name).spans(FOREVER) if broken]
-        for start, end, cause in (*crashes, *faults.get_crashes(name, machine)):
-            attempt = faults.find_kubelet_up_time(
-                machine, compute_container_restart(start, end, self._parameters)
-            )
+        for start, end, cause in (*faults.list_failures(name), *faults.get_crashes(name, machine)):
+            attempt = find_restart_time(machine, (start, end, cause), faults, self._parameters)
             yield restart(start, attempt, cause)
         if machine not in self._faulted_machines:
             return
         power = faults.get_power(machine)
         blocker = find_failover_blocker(workload)
-        for start, end, state, cause in power.spans(FOREVER):
-            if state is not State.UP:
-                if power.at(end) is State.UP:
-                    needs_api = workload.controller != "static"
-                    synced_at = self._control.find_pod_sync_time(machine, end) if needs_api else end
-                    _, end, cause = restart(start, synced_at, cause)
-                yield start, end, f"{cause}; {REASONS[blocker]}" if blocker else cause
+        for start, end, cause in faults.list_power_outages(machine):
+            if power.at(end) is State.UP:
+                needs_api = workload.controller != "static"
+                synced_at = self._control.find_pod_sync_time(machine, end) if needs_api else end
+                _, end, cause = restart(start, synced_at, cause)
+            yield start, end, f"{cause}; {REASONS[blocker]}" if blocker else cause
         stalled = build_pause_track(name, machine, faults)
         if any(claim.type == "local" for claim in workload.claims):
             stalled = union_tracks(stalled, faults.get_disk_stalled(machine))
             for start, end, cause in faults.no_disk.get(machine, ()):
                 yield restart(start, end, f"{cause}; restoring the data is not simulated")
-        yield from (
-            (start, end, cause) for start, end, is_stalled, cause in stalled.spans(FOREVER) if is_stalled
-        )
+        yield from list_windows(stalled)

@@ -15,6 +15,7 @@ from meshlab.model.components import Component, RaftGroup, Workload
 from meshlab.model.dependencies.paths import Instance, PodPaths
 from meshlab.model.health.serving import BooleanConditions, serving_machines
 from meshlab.model.states import State
+from meshlab.simulate.layers.faults import ClusterInstant
 from meshlab.simulate.tracks import Track
 
 if TYPE_CHECKING:
@@ -73,7 +74,7 @@ class PodNetwork:
         return track
 
     def get_paths(self, now: float) -> PodPaths[bool]:
-        return _ClusterInstant(self, now).pod_paths
+        return _PodInstant(self, now).pod_paths
 
     def collect_change_times(self, name: str) -> set[float]:
         """Return the times at which the instances of a service, or their nodes, change."""
@@ -132,27 +133,19 @@ class _NetworkEpoch(BooleanConditions):
         return len(self.topology.machines_in(self.topology.machine(machine).site)) > 1
 
 
-class _ClusterInstant(BooleanConditions):
+class _PodInstant(ClusterInstant):
     """The pods and the network at one time."""
 
     def __init__(self, network: PodNetwork, now: float) -> None:
-        self.topology = network.infrastructure.topology
+        super().__init__(network.infrastructure.topology, network.infrastructure.faults, now)
         self._network = network
-        self._faults = network.infrastructure.faults
         self._epoch = network.epochs.at(now)
-        self._now = now
 
     def works(self, component: Component) -> bool:
         return True  # A failed service is down anyway, and so are its clients.
 
-    def running(self, machine: str) -> bool:
-        return self._faults.get_power(machine).at(self._now) is State.UP
-
-    def reaches_internet(self, machine: str) -> bool:
-        return not self._faults.get_offline(machine).at(self._now)
-
     def votes(self, group: RaftGroup, member: str) -> bool:
-        return self._network.processes[group.name, member].at(self._now)
+        return self._network.processes[group.name, member].at(self.now)
 
     def path(self, a: str, b: str) -> bool:
         return self._epoch.path(a, b)
@@ -171,21 +164,21 @@ class _ClusterInstant(BooleanConditions):
             Instance((workload.name, replica), period.machine, ready=True, since=period.start)
             for replica, periods in enumerate(groups.pods.list_ready_periods(workload))
             for period in periods
-            if period.start <= self._now < period.end
+            if period.start <= self.now < period.end
         ]
 
     def find_primary(self, group: ServingGroup) -> str:
         groups = self._network.groups
-        return groups.find_primary(group, self._now) if groups else group.stated_leader
+        return groups.find_primary(group, self.now) if groups else group.stated_leader
 
     def is_endpoint(self, client_node: str, pod: Instance[bool]) -> bool:
         """A node that is cut off keeps the endpoints that it had. Others drop a pod once its node is Unknown."""
         client_outage = self._find_outage(client_node)
-        if client_outage and not self._faults.get_kubelet_down(client_node).at(self._now):
+        if client_outage and not self.faults.get_kubelet_down(client_node).at(self.now):
             return pod.since <= client_outage.start
         server_outage = self._find_outage(pod.node)
-        return server_outage is None or self._now < server_outage.unknown_at
+        return server_outage is None or self.now < server_outage.unknown_at
 
     def _find_outage(self, machine: str) -> NodeOutage | None:
         outages = self._network.node_outages.get(machine, ())
-        return next((outage for outage in outages if outage.start <= self._now < outage.end), None)
+        return next((outage for outage in outages if outage.start <= self.now < outage.end), None)

@@ -13,6 +13,7 @@ without a node, and `open` whether each node accepts new pods. A `Binding` is on
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -23,7 +24,7 @@ from meshlab.model.platform.pod_replacement import find_failover_blocker
 from meshlab.model.providers import list_image_nodes
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
-from meshlab.simulate.layers.admission import PodAdmission
+from meshlab.simulate.layers.faults import list_windows
 from meshlab.simulate.layers.nodes import NodeOutage, find_all_true_time
 from meshlab.simulate.layers.pod_history import Binding, PodHistory
 from meshlab.simulate.layers.processes import find_successful_retry
@@ -34,8 +35,90 @@ if TYPE_CHECKING:
     from meshlab.model.scheduling.scheduler import Pod
     from meshlab.simulate.layers.event_loop import Action, EventLoop
     from meshlab.simulate.layers.infrastructure import Infrastructure
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from meshlab.simulate.layers.event_loop import Action, EventLoop
+    from meshlab.simulate.parameters import Parameters
+
+_MIN_BACKOFF_S = 0.001
+"""Keeps time advancing if a parameter is set to zero."""
 
 _CORDON_TAINT = "node.kubernetes.io/unschedulable:NoSchedule"
+
+
+@dataclass
+class _WorkItem:
+    """A workload in its controller's work queue."""
+
+    callbacks: list[Action] = field(default_factory=list)
+    """One for each pod to create."""
+    failures: int = 0
+    retry_at: float = 0.0
+
+
+class PodAdmission:
+    """Creates the pods of workloads that are subject to webhooks. A fail-closed one rejects them without a ready pod.
+
+    The ReplicaSet and StatefulSet controllers retry with exponential backoff, and are not notified when the webhook
+    recovers. Each change to one of their pods causes a further attempt, which doubles the backoff if it fails. A
+    webhook that is down for seconds during a drain can therefore delay a replacement by minutes.
+
+    Parameters
+    ----------
+    find_sync_time
+        Returns the first time, from the given one, at which the controllers work and the API accepts pods.
+    is_admitted
+        Whether the webhooks admit a pod of the named workload at the given time.
+    """
+
+    def __init__(
+        self,
+        loop: EventLoop,
+        parameters: Parameters,
+        find_sync_time: Callable[[float], float],
+        is_admitted: Callable[[str, float], bool],
+    ) -> None:
+        self._loop = loop
+        self._parameters = parameters
+        self._find_sync_time = find_sync_time
+        self._is_admitted = is_admitted
+        self._items: dict[str, _WorkItem] = {}
+
+    def request_pod(self, workload: str, on_created: Action) -> None:
+        """Create a pod as soon as possible. Pods that are evicted at the same instant are already gone by then."""
+        self._items.setdefault(workload, _WorkItem()).callbacks.append(on_created)
+        self.resync(workload, self._loop.now)
+
+    def resync(self, workload: str, time: float) -> None:
+        """Make an extra attempt at `time`, as a controller does when one of its pods changes."""
+        self._loop.enqueue(time, partial(self._sync, workload))
+
+    def _retry(self, workload: str, item: _WorkItem, now: float) -> None:
+        if self._items.get(workload) is item:
+            self._sync(workload, now)
+
+    def _sync(self, workload: str, now: float) -> None:
+        item = self._items.get(workload)
+        if item is None:
+            return
+        due = self._find_sync_time(now)
+        if due > now:
+            self.resync(workload, due)
+        elif self._is_admitted(workload, now):
+            del self._items[workload]
+            for on_created in item.callbacks:
+                on_created(now)
+        else:
+            backoff_s = min(
+                self._parameters.value("controller.backoff") * 2 ** min(item.failures, 60),
+                self._parameters.value("controller.backoff-most"),
+            )
+            item.failures += 1
+            # A work queue keeps only the earliest retry of an item.
+            if item.retry_at <= now:
+                item.retry_at = now + max(backoff_s, _MIN_BACKOFF_S)
+                self._loop.enqueue(item.retry_at, partial(self._retry, workload, item))
 
 
 class _UnschedulablePeriod(NamedTuple):
@@ -175,9 +258,7 @@ class PodSimulation(PodHistory):
                     self._enqueue_reaction(due, partial(self._evict_unreachable, outage, delay))
         for machine, missing in control.no_node.items():
             unschedulable += [
-                _UnschedulablePeriod(start, end, machine)
-                for start, end, is_missing, _ in missing.spans(FOREVER)
-                if is_missing
+                _UnschedulablePeriod(start, end, machine) for start, end, _ in list_windows(missing)
             ]
         for time, machine in control.orphaned:
             self._enqueue_reaction(time, partial(self._collect_orphans, machine))

@@ -11,7 +11,13 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.image_names import is_always_pulled
 from meshlab.model.providers import stores_images_on_data_disk
-from meshlab.simulate.layers.faults import FaultTracks, compute_service_restart, merge_windows
+from meshlab.simulate.layers.faults import (
+    FaultTracks,
+    compute_service_restart,
+    draw,
+    list_windows,
+    windows_to_track,
+)
 from meshlab.simulate.scenario.kinds.interface import Window
 from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import Track, union_tracks
@@ -38,6 +44,12 @@ def compute_container_restart(crashed_at: float, fixed_at: float, parameters: Pa
     return attempt_at
 
 
+def find_restart_time(machine: str, crash: Window, faults: FaultTracks, parameters: Parameters) -> float:
+    """Return when a container that crashes during a window starts again. That needs a running kubelet."""
+    crashed_at, fixed_at, _ = crash
+    return faults.find_kubelet_up_time(machine, compute_container_restart(crashed_at, fixed_at, parameters))
+
+
 def find_successful_retry(time: float, blocked: Track[bool], parameters: Parameters) -> float:
     """Return the kubelet's first attempt from `time` that is not blocked. Image pulls back off as restarts do."""
     attempt_at = time
@@ -55,7 +67,7 @@ def wait_for_image(
     if end == FOREVER or not registry_down.at(end):
         return outage
     is_wiped = stores_images_on_data_disk(topology, machine) and any(
-        name == machine and start <= at <= end for name, at, _ in faults.disk_losses
+        name == machine and start <= at <= end for name, at, _ in faults.effects.disks
     )
     if not (is_wiped or is_always_pulled(image)):
         return outage
@@ -71,10 +83,8 @@ def build_etcd_outages(
     for crashed_at, fixed_at, cause in faults.get_crashes(group, machine):
         restored_at = compute_service_restart(crashed_at, fixed_at, parameters)
         if restored_at < FOREVER:
-            startup_time = parameters.distribution("etcd.start").sample(
-                streams.get(f"{machine}/etcd-process")
-            )
-            restored_at += float(startup_time)
+            startup_time = draw(parameters, "etcd.start", streams.get(f"{machine}/etcd-process"))
+            restored_at += startup_time
         outages.append((crashed_at, restored_at, cause))
     return outages
 
@@ -96,26 +106,14 @@ def build_api_server_outages(
     )
     outages: list[Window] = []
     for since, until, cause in crashes:
-        restarted_at = faults.find_kubelet_up_time(
-            machine, compute_container_restart(since, until, parameters)
-        )
-        outages.append(
-            (
-                since,
-                restarted_at + float(startup_time.sample(rng)) if restarted_at < FOREVER else FOREVER,
-                cause,
-            )
-        )
-    for since, until, hangs, cause in pauses.spans(FOREVER):
-        if hangs:
-            killed_at = faults.find_kubelet_up_time(machine, since + float(liveness.sample(rng)))
-            outages.append((since, min(until, killed_at + float(startup_time.sample(rng))), cause))
-    track: Track[bool] = Track(False)
-    for since, until, cause in merge_windows(outages):
-        track.set(since, True, cause)
-        if until < FOREVER:
-            track.set(until, False, f"the process on {machine} restarted")
-    return track
+        restored_at = find_restart_time(machine, (since, until, cause), faults, parameters)
+        if restored_at < FOREVER:
+            restored_at += float(startup_time.sample(rng))
+        outages.append((since, restored_at, cause))
+    for since, until, cause in list_windows(pauses):
+        killed_at = faults.find_kubelet_up_time(machine, since + float(liveness.sample(rng)))
+        outages.append((since, min(until, killed_at + float(startup_time.sample(rng))), cause))
+    return windows_to_track(outages, f"the process on {machine} restarted")
 
 
 def is_process_down(component: str, machine: str, faults: FaultTracks, time: float) -> bool:

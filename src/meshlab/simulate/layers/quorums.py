@@ -17,7 +17,7 @@ from meshlab.base.units import humanize_duration
 from meshlab.model.network.heartbeats import get_raft_heartbeat
 from meshlab.model.states import State
 from meshlab.model.timeline import Event, Interval, IntervalBuilder
-from meshlab.simulate.layers.faults import FaultTracks
+from meshlab.simulate.layers.faults import FaultTracks, draw
 from meshlab.simulate.layers.members import add_dead_voters
 from meshlab.simulate.layers.overlay import OverlayHistory
 from meshlab.simulate.layers.processes import build_pause_track
@@ -154,7 +154,7 @@ def run_group(
     if resumed:
         delay, fsync = resumed.environment.delay, resumed.environment.fsync
     else:
-        delay = DelaySampler(topology, parameters, underlay, streams, group.name)
+        delay = DelaySampler(topology, parameters, underlay, streams.get(f"{group.name}/delay"))
         fsync = _make_fsync_sampler(group, parameters, streams)
     environment = RaftEnvironment(
         members=group.voters,
@@ -171,7 +171,6 @@ def run_group(
     if resumed:
         engine = resumed
         engine.change_environment(environment, changed_at)
-        leaderships, log = engine.run(horizon)
     elif group.engine == "etcd":
         engine = EtcdGroup(
             environment,
@@ -183,7 +182,6 @@ def run_group(
             check_quorum=group.check_quorum,
             fast_forward=round(value("etcd.restart-fast-forward")),
         )
-        leaderships, log = engine.run(horizon)
     else:
         engine = HashicorpGroup(
             environment,
@@ -197,11 +195,10 @@ def run_group(
             reconnect=parameters.distribution("vault.reconnect"),
             commit_interval=parameters.distribution("vault.commit-interval"),
         )
-        leaderships, log = engine.run(horizon)
-        leaderships = [
-            _add_vault_activation(leadership, parameters, streams.get(f"{group.name}/mount"))
-            for leadership in leaderships
-        ]
+    leaderships, log = engine.run(horizon)
+    if isinstance(engine, HashicorpGroup):
+        rng = streams.get(f"{group.name}/mount")
+        leaderships = [_add_vault_activation(leadership, parameters, rng) for leadership in leaderships]
     audit_blocked = {
         machine: track for (name, machine), track in faults.audit_blocked.items() if name == group.name
     }
@@ -211,12 +208,11 @@ def run_group(
         leaderships=sorted(leaderships, key=lambda r: r.elected),
         log=log,
         intervals=[],
-        events=[],
+        events=[Event(e.time, group.name, e.text, e.kind) for e in log if e.kind in _REPORTED_EVENTS],
         over_quota=faults.get_over_quota(group.name),
         audit_blocked=audit_blocked,
         engine=engine,
     )
-    history.events = [Event(e.time, group.name, e.text, e.kind) for e in log if e.kind in _REPORTED_EVENTS]
     history.intervals = _build_intervals(history, horizon, sealed or {})
     return history
 
@@ -232,15 +228,9 @@ def _add_vault_activation(
     # The initial leader is already active when the simulation starts.
     if leadership.elected <= 0:
         return leadership
-    mount = float(parameters.distribution("vault.mount").sample(rng))
-    refresh = float(parameters.distribution("vault.standby-refresh").sample(rng))
-    return Leadership(
-        leadership.leader,
-        leadership.term,
-        leadership.elected,
-        serving=min(leadership.serving + mount + refresh, leadership.end),
-        end=leadership.end,
-    )
+    mount = draw(parameters, "vault.mount", rng)
+    refresh = draw(parameters, "vault.standby-refresh", rng)
+    return replace(leadership, serving=min(leadership.serving + mount + refresh, leadership.end))
 
 
 def _make_fsync_sampler(
@@ -255,15 +245,10 @@ class DelaySampler:
     """Samples message delays from link latency, tunnel overhead, injected latency and TCP retransmissions."""
 
     def __init__(
-        self,
-        topology: Topology,
-        parameters: Parameters,
-        underlay: Underlay,
-        streams: RandomStreams,
-        group_name: str,
+        self, topology: Topology, parameters: Parameters, underlay: Underlay, rng: np.random.Generator
     ) -> None:
         self.underlay = underlay
-        self.rng = streams.get(f"{group_name}/delay")
+        self.rng = rng
         self.link_latencies = [
             parameters.distribution(f"link.{link.name}.latency") for link in topology.links
         ]
@@ -388,10 +373,9 @@ def _explain_stalled_writes(environment: RaftEnvironment, leader: str, now: floa
 
 
 def _explain_missing_voter(environment: RaftEnvironment, member: str, now: float, leader: str) -> str:
-    if not environment.voting[member].at(now):
-        return environment.voting[member].cause_at(now)
-    if not environment.running[member].at(now):
-        return environment.running[member].cause_at(now)
+    for track in (environment.voting[member], environment.running[member]):
+        if not track.at(now):
+            return track.cause_at(now)
     if environment.frozen[member].at(now):
         return environment.frozen[member].cause_at(now)
     if not environment.can_write(member, now):

@@ -27,8 +27,12 @@ from meshlab.model.timeline import Event, Interval, IntervalBuilder
 from meshlab.model.topology_cache import cache_per_topology
 from meshlab.simulate.layers.chains import ChainSync, share_downloads
 from meshlab.simulate.layers.control_plane import ControlPlaneHistory
-from meshlab.simulate.layers.faults import FaultTracks, merge_windows
-from meshlab.simulate.layers.processes import build_pause_track, compute_container_restart, wait_for_image
+from meshlab.simulate.layers.faults import FaultTracks, draw, list_windows, merge_windows
+from meshlab.simulate.layers.processes import (
+    build_pause_track,
+    find_restart_time,
+    wait_for_image,
+)
 from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import union_tracks
 
@@ -176,12 +180,8 @@ def _explain_recovery(workload: Workload, changes: list[tuple[int, Interval]]) -
 
 
 @cache_per_topology
-def _get_blocker_cache(topology: Topology) -> dict[tuple[str, str, date], str]:
-    return {}
-
-
-def _find_blocker(topology: Topology, workload: str, machine: str) -> str:
-    """Return why a replica never serves, or an empty string."""
+def _find_blocker(topology: Topology, workload: str, machine: str, day: date) -> str:
+    """Return why a replica never serves, or an empty string. `day` keys the cache: missed forks depend on it."""
     if cannot_join_cluster(topology, topology.machine(machine)):
         return f"{machine} cannot reach the control plane, so it runs no pods"
     if readiness := find_missed_forks(topology).get(workload):
@@ -203,12 +203,8 @@ def simulate_chain_replica(
     events: list[Event] | None = None,
 ) -> IntervalBuilder:
     """Return the states of a blockchain workload's pod on one machine."""
-    blockers = _get_blocker_cache(topology)
-    key = (workload.name, machine, topology.inputs.day or today())  # Missed forks depend on the date.
-    if key not in blockers:
-        blockers[key] = _find_blocker(topology, workload.name, machine)
-    if blockers[key]:
-        return IntervalBuilder(workload.name, State.DOWN, blockers[key])
+    if blocker := _find_blocker(topology, workload.name, machine, topology.inputs.day or today()):
+        return IntervalBuilder(workload.name, State.DOWN, blocker)
     builder = IntervalBuilder(workload.name)
     outages = _list_outages(workload, machine, topology, parameters, faults, control_plane, streams)
     if not outages:
@@ -223,7 +219,9 @@ def simulate_chain_replica(
         # A replica draws the same times whichever workload of the Service it belongs to.
         rng = streams.get(f"{topology.platform.get_group(workload).name}/{machine}")
         next_outage = outages[index + 1].start if index + 1 < len(outages) else FOREVER
-        rewind_s = sum(seconds for at, seconds in faults.rewound.get(workload.name, ()) if start <= at <= end)
+        rewind_s = sum(
+            seconds for at, seconds in faults.effects.rewound.get(workload.name, ()) if start <= at <= end
+        )
         downloads = share_downloads(topology, faults, parameters) if recovery == "empty" else {}
         download_times = (
             seconds for (name, at), seconds in downloads.items() if name == machine and start <= at <= end
@@ -257,32 +255,20 @@ def _list_outages(
 ) -> list[ChainOutage]:
     """Return the disjoint outages of one replica. Where causes overlap, the worst recovery applies."""
     spans: list[ChainOutage] = []
-    for start, end, state, cause in faults.get_power(machine).spans(FOREVER):
-        if state is not State.UP:
-            if end < FOREVER and faults.get_power(machine).at(end) is State.UP:
-                end = control_plane.find_pod_sync_time(machine, end)
-            spans.append(ChainOutage(start, end, cause, "warm"))
+    for start, end, cause in faults.list_power_outages(machine):
+        if end < FOREVER and faults.get_power(machine).at(end) is State.UP:
+            end = control_plane.find_pod_sync_time(machine, end)
+        spans.append(ChainOutage(start, end, cause, "warm"))
     blocked = union_tracks(
         build_pause_track(workload.name, machine, faults), faults.get_disk_stalled(machine)
     )
-    for start, end, is_active, cause in blocked.spans(FOREVER):
-        if is_active:
-            spans.append(ChainOutage(start, end, cause, "resume"))
-    for start, end, is_active, cause in faults.get_offline(machine).spans(FOREVER):
-        if is_active:
-            spans.append(
-                ChainOutage(start, end, f"stale: {machine} cannot reach its peers ({cause})", "resume")
-            )
+    spans += [ChainOutage(*window, "resume") for window in list_windows(blocked)]
+    for start, end, cause in list_windows(faults.get_offline(machine)):
+        spans.append(ChainOutage(start, end, f"stale: {machine} cannot reach its peers ({cause})", "resume"))
     for start, end, cause in faults.saturated.get(topology.machine(machine).site, ()):
         spans.append(ChainOutage(start, end, f"stale: the remaining uplink is too slow ({cause})", "resume"))
-    for start, end, is_active, cause in faults.get_broken(workload.name).spans(FOREVER):
-        if is_active:
-            restarted_at = faults.find_kubelet_up_time(
-                machine, compute_container_restart(start, end, parameters)
-            )
-            spans.append(ChainOutage(start, restarted_at, cause, "warm"))
-    for start, end, cause in faults.get_crashes(workload.name, machine):
-        restarted_at = faults.find_kubelet_up_time(machine, compute_container_restart(start, end, parameters))
+    for start, end, cause in faults.list_failures(workload.name) + faults.get_crashes(workload.name, machine):
+        restarted_at = find_restart_time(machine, (start, end, cause), faults, parameters)
         spans.append(ChainOutage(start, restarted_at, cause, "warm"))
     spans += [ChainOutage(*window, "warm") for window in faults.get_evictions(workload.name, machine)]
     stream = f"{topology.platform.get_group(workload).name}/disk"
@@ -293,7 +279,7 @@ def _list_outages(
         if not workload.evictable and (deleted_at, machine) not in control_plane.orphaned:
             continue
         if evicted_at < FOREVER and faults.get_power(machine).at(evicted_at) is State.UP:
-            restart_s = float(parameters.distribution("pod.restart").sample(streams.get(stream)))
+            restart_s = draw(parameters, "pod.restart", streams.get(stream))
             reason = f"the kubelet on {machine} stopped the evicted pod, which restarts on its local volume"
             replacement_delay, blocker = control_plane.get_replacement_delay(machine, evicted_at)
             if replacement_delay:
@@ -305,12 +291,7 @@ def _list_outages(
     for index, (start, end, cause, recovery) in enumerate(spans):
         if recovery != "resume":
             outage = wait_for_image(
-                workload.image,
-                machine,
-                outage=(start, end, cause),
-                topology=topology,
-                faults=faults,
-                parameters=parameters,
+                workload.image, machine, (start, end, cause), topology, faults, parameters
             )
             spans[index] = ChainOutage(*outage, recovery)
     outages: list[ChainOutage] = []

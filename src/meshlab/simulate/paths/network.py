@@ -1,10 +1,10 @@
-"""The delay, packet loss, rate and MTU of the network path between two machines."""
+"""The delay, packet loss, rate and MTU of the network path between two machines, and how busy its links are."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Hashable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 
     Samples = NDArray[np.float64]
     Indices = NDArray[np.intp]
+if TYPE_CHECKING:
+    from meshlab.model import Topology
+    from meshlab.simulate.paths.network import Connection
 
 WIREGUARD_DELAY = Distribution.triangular(20e-6, 50e-6, 150e-6, source="E.wireguard added_latency_kernel [E]")
 """Seconds per direction, without load."""
@@ -169,3 +172,50 @@ def _compute_packet_size(topology: Topology, links: list[Link], between_pods: bo
         return mtu, tunnel_bytes
     max_pod_mtu = mtu - VXLAN_OVERHEAD_BYTES
     return min(topology.networks.pod_mtu or max_pod_mtu, max_pod_mtu), tunnel_bytes + VXLAN_OVERHEAD_BYTES
+
+
+@dataclass
+class Channel:
+    """A link, uplink, network interface or tunnel. It is full duplex, so only a request's larger message counts.
+
+    `busy_s` is its sending time per request of the hop, including requests that do not use it. `message_s` is the time
+    for one message. `routes` identifies the samples that use it.
+    """
+
+    name: str
+    busy_s: float = 0.0
+    message_s: float = 0.0
+    routes: set[int] = field(default_factory=set)
+
+
+class HopTraffic:
+    """The channels of one hop that have a stated rate."""
+
+    def __init__(self, topology: Topology, payload_bytes: tuple[float, float]) -> None:
+        self._topology = topology
+        self._payload_bytes = payload_bytes
+        self._tunnel_bps = get_tunnel_rate(topology)
+        self._bits: dict[Connection, float] = {}
+        self.channels: dict[str, Channel] = {}
+
+    def add(self, route: int, fraction: float, machines: tuple[str, str], connection: Connection) -> None:
+        """Record that a `fraction` of the requests passes between two machines."""
+        if connection.is_local:
+            return
+        if connection not in self._bits:
+            self._bits[connection] = connection.request.tcp.count_wire_bits(max(self._payload_bytes))
+        rates = {f"link {link.name}": link.bandwidth for link in connection.links}
+        rates |= {f"the uplink of {site}": rate_bps for site, rate_bps in connection.uplinks}
+        for machine in machines:
+            rates[f"{machine}'s network interface"] = self._topology.machine(machine).network_rate
+            rates[f"KubeSpan on {machine}"] = self._tunnel_bps
+        for name, rate_bps in rates.items():
+            if not 0 < rate_bps < math.inf:
+                continue
+            if name not in self.channels:
+                self.channels[name] = Channel(name)
+            channel = self.channels[name]
+            message_s = self._bits[connection] / rate_bps
+            channel.busy_s += fraction * message_s
+            channel.message_s = max(channel.message_s, message_s)
+            channel.routes.add(route)

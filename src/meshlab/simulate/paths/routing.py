@@ -127,21 +127,17 @@ def select_replicas(
     return Selection(list(pick_numbers), np.array(pick_number_by_walk, dtype=np.intp)[walk_index])
 
 
+@dataclass
 class _Ring:
     """The replicas in a random `order`, which lists their numbers. An empty client machine stands for no client."""
 
-    def __init__(
-        self,
-        state: ClusterState,
-        replicas: Sequence[Replica],
-        order: list[int],
-        usable_nodes: UsableNodes | None,
-    ) -> None:
-        self._state = state
-        self._replicas = replicas
-        self._order = order
-        self._positions = {number: position for position, number in enumerate(order)}
-        self._usable_nodes = usable_nodes
+    state: ClusterState
+    replicas: Sequence[Replica]
+    order: list[int]
+    usable_nodes: UsableNodes | None
+
+    def __post_init__(self) -> None:
+        self._positions = {number: position for position, number in enumerate(self.order)}
         self._usable: dict[tuple[str, str], list[Replica]] = {}
 
     def search(self, client_machine: str, first_choice: int, direction: int) -> Pick:
@@ -151,31 +147,31 @@ class _Ring:
             considered.append(replica)
             if self._is_usable(client_machine, replica):
                 return Pick(tuple(considered), replica.current)
-        if usable := self._list_usable(client_machine, self._replicas[first_choice].service):
+        if usable := self._list_usable(client_machine, self.replicas[first_choice].service):
             replica = usable[first_choice % len(usable)]
             return Pick((*considered, replica), replica.current)
         return Pick(tuple(considered), machine="")
 
     def _walk(self, first_choice: int, direction: int) -> Iterator[Replica]:
-        service = self._replicas[first_choice].service
+        service = self.replicas[first_choice].service
         start = self._positions[first_choice]
-        for offset in range(len(self._order)):
-            position = (start + direction * offset) % len(self._order)
-            replica = self._replicas[self._order[position]]
+        for offset in range(len(self.order)):
+            position = (start + direction * offset) % len(self.order)
+            replica = self.replicas[self.order[position]]
             if replica.service == service:
                 yield replica
 
     def _is_usable(self, client_machine: str, replica: Replica) -> bool:
         if not client_machine:
             return bool(replica.current)
-        if self._usable_nodes and replica.current not in self._usable_nodes(client_machine):
+        if self.usable_nodes and replica.current not in self.usable_nodes(client_machine):
             return False
-        return bool(replica.current) and self._state.connected(client_machine, replica.current)
+        return bool(replica.current) and self.state.connected(client_machine, replica.current)
 
     def _list_usable(self, client_machine: str, service: str) -> list[Replica]:
         key = (client_machine, service)
         if key not in self._usable:
-            members = (replica for replica in self._replicas if replica.service == service)
+            members = (replica for replica in self.replicas if replica.service == service)
             self._usable[key] = [replica for replica in members if self._is_usable(client_machine, replica)]
         return self._usable[key]
 

@@ -25,7 +25,7 @@ from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
 from meshlab.simulate.paths.commit import find_followers, sample_replication
 from meshlab.simulate.paths.draws import CommonDraws
 from meshlab.simulate.paths.hops import Hop, Kind, Latency, latency_of
-from meshlab.simulate.paths.network import Connection, Network
+from meshlab.simulate.paths.network import Connection, HopTraffic, Network
 from meshlab.simulate.paths.notes import describe_black_holes, describe_connections
 from meshlab.simulate.paths.queueing import MAX_UTILISATION, Queue
 from meshlab.simulate.paths.routing import (
@@ -35,7 +35,6 @@ from meshlab.simulate.paths.routing import (
     select_clients,
     select_replicas,
 )
-from meshlab.simulate.paths.traffic import HopTraffic
 
 if TYPE_CHECKING:
     import numpy as np

@@ -116,18 +116,12 @@ def _check_targets(index: int, fault: Fault, topology: Topology) -> Iterator[Sce
             yield ScenarioIssue(index, fault.kind, *problem)
     if unknown_names:
         return
-    if fault.machine:
-        yield from _check_process_target(index, fault, topology)
+    if fault.machine and "machine" not in kind.keys:
+        yield ScenarioIssue(index, "machine", f"fault {fault.kind!r} cannot target a single process")
+    elif fault.machine and (problem := check_process(fault.targets[0], fault.machine, topology)):
+        yield ScenarioIssue(index, "machine", *problem)
     for conflict in kind.check_arguments(fault, topology):
         yield ScenarioIssue(index, fault.kind, *conflict)
-
-
-def _check_process_target(index: int, fault: Fault, topology: Topology) -> Iterator[ScenarioIssue]:
-    """Yield an issue if the fault cannot target the process that it names."""
-    if "machine" not in KINDS[fault.kind].keys:
-        yield ScenarioIssue(index, "machine", f"fault {fault.kind!r} cannot target a single process")
-    elif problem := check_process(fault.targets[0], fault.machine, topology):
-        yield ScenarioIssue(index, "machine", *problem)
 
 
 def _check_ranges(index: int, fault: Fault, scenario: Scenario) -> Iterator[ScenarioIssue]:

@@ -97,7 +97,7 @@ class EvictionApi:
     def find_refusal(self, target: NodePod) -> Refusal | None:
         """Return why the pod's budget refuses its eviction now, or None if it may be evicted."""
         now = self._loop.now
-        budget = _find_budget(self._infrastructure.topology, target.workload)
+        budget = _find_budget(self._infrastructure.topology, target.workload.name)
         if budget is None:
             return None
         by_workload = {workload.name: self._build_ready_tracks(workload) for workload in budget.workloads}
@@ -214,15 +214,8 @@ class EvictionApi:
 
 
 @cache_per_topology
-def _get_budget_cache(topology: Topology) -> dict[str, Budget | None]:
-    return {}
-
-
-def _find_budget(topology: Topology, workload: Workload) -> Budget | None:
-    budgets = _get_budget_cache(topology)
-    if workload.name not in budgets:
-        budgets[workload.name] = find_budget(topology.platform, workload)
-    return budgets[workload.name]
+def _find_budget(topology: Topology, workload: str) -> Budget | None:
+    return find_budget(topology.platform, topology.workload(workload))
 
 
 def _get_process(target: NodePod) -> tuple[str, str]:

@@ -56,6 +56,10 @@ def fit_etcd_metrics(
     yield from _read_database_gauges(scrapes, topology)
 
 
+def _cite(scrape: Scrape, metric: str, count: int, labels: Labels = frozenset()) -> FitEvidence:
+    return FitEvidence(scrape.file, metric, count, scrape.date, scrape.find_line(metric, labels))
+
+
 def _read_database_gauges(scrapes: Sequence[Scrape], topology: Topology) -> Iterator[ParameterFit]:
     """Yield the largest database and the smallest quota: one full member raises NOSPACE for the whole cluster."""
     group = next((g for g in topology.raft_groups if g.engine == "etcd"), None)
@@ -67,16 +71,9 @@ def _read_database_gauges(scrapes: Sequence[Scrape], topology: Topology) -> Iter
             value = pick_worst(scrapes_by_value)
             scrape = scrapes_by_value[value]
             exact = Estimate(value, value, value)
-            evidence = (FitEvidence(scrape.file, metric, 1, scrape.date, scrape.find_line(metric)),)
-            yield ParameterFit(
-                f"raft.{group.name}.{quantity}",
-                Distribution.constant(value),
-                "B",
-                "value",
-                exact,
-                "gauge",
-                evidence,
-            )
+            evidence = (_cite(scrape, metric, 1),)
+            name = f"raft.{group.name}.{quantity}"
+            yield ParameterFit(name, Distribution.constant(value), "B", "value", exact, "gauge", evidence)
 
 
 def _fit_disk_latency(
@@ -84,9 +81,7 @@ def _fit_disk_latency(
 ) -> Iterator[ParameterFit | UnfittedParameter]:
     name = f"machine.{scrape.machine}.{quantity}"
     for labels, histogram in scrape.extract_histograms(metric).items():
-        evidence = FitEvidence(
-            scrape.file, metric, histogram.count, scrape.date, scrape.find_line(metric, labels)
-        )
+        evidence = _cite(scrape, metric, histogram.count, labels)
         try:
             histogram_fit = fit_histogram(histogram)
         except SparseHistogramError as error:
@@ -109,14 +104,11 @@ def _build_fit(
     interval, p99 = _scale(histogram_fit.median, scale), _scale(histogram_fit.p99, scale)
     value = histogram_fit.value.scaled(scale)
     value = Distribution(value.kind, round_significant(value.a), value.b)
-    warning = (
-        ""
-        if histogram_fit.goodness.distance < 0.05
-        else (
-            f"; the fit is off by {histogram_fit.goodness.distance:.0%} at a bucket boundary, "
-            "so high percentiles are unreliable"
+    warning = ""
+    if (distance := histogram_fit.goodness.distance) >= 0.05:
+        warning = (
+            f"; the fit is off by {distance:.0%} at a bucket boundary, so high percentiles are unreliable"
         )
-    )
     method = (
         f"{value.kind} by interval-censored maximum likelihood over the buckets and the sum{note}; "
         f"99th percentile {p99} s{warning}"
@@ -163,8 +155,7 @@ def _fit_link_latency(
 ) -> Iterator[ParameterFit | UnfittedParameter]:
     """Fit a link's combined histograms. Latency is half the round trip, minus the tunnel's overhead."""
     evidence = tuple(
-        FitEvidence(scrape.file, PEER_RTT, histogram.count, scrape.date, scrape.find_line(PEER_RTT, labels))
-        for scrape, labels, histogram in entries
+        _cite(scrape, PEER_RTT, histogram.count, labels) for scrape, labels, histogram in entries
     )
     try:
         histogram_fit = fit_histogram(merge_histograms(histogram for _, _, histogram in entries))
@@ -212,9 +203,7 @@ def _fit_leader_change_rate(
     # etcd counts the first leader that a member sees as a change.
     initial_changes = 0 if math.isfinite(scrape.since) else 1
     changes = max(round(scrape.get_value(LEADER_CHANGES)) - initial_changes, 0)
-    evidence = FitEvidence(
-        scrape.file, LEADER_CHANGES, changes, scrape.date, scrape.find_line(LEADER_CHANGES)
-    )
+    evidence = _cite(scrape, LEADER_CHANGES, changes)
     if scrape.exposure < MIN_EXPOSURE_S:
         yield UnfittedParameter(
             name,

@@ -69,22 +69,17 @@ def check_histories(histories: Sequence[RecordedTimeline]) -> None:
             raise InputError.single(
                 history.file, "the timeline has no start time", "set `epoch` to a Unix timestamp"
             )
-    dated_histories = [h for h in histories if h.timeline.epoch is not None and h.timeline.components]
-    for i, first in enumerate(dated_histories):
-        for second in dated_histories[i + 1 :]:
-            first_timeline = first.timeline
-            second_timeline = second.timeline
-            assert first_timeline.epoch is not None and second_timeline.epoch is not None
-            overlap_s = min(
-                first_timeline.epoch + first_timeline.horizon, second_timeline.epoch + second_timeline.horizon
-            ) - max(first_timeline.epoch, second_timeline.epoch)
-            shared_names = sorted(set(first_timeline.components) & set(second_timeline.components))
-            if first_timeline.origin == second_timeline.origin and overlap_s > 1e-3 and shared_names:
-                raise InputError.single(
-                    second.file,
-                    f"overlaps {first.file} by {overlap_s:.3g} s for {shared_names[0]}, which would be counted twice",
-                    "pass only one of the two files",
-                )
+    dated = [(history, epoch) for history in histories if (epoch := history.timeline.epoch) is not None]
+    for (first, first_start), (second, second_start) in itertools.combinations(dated, 2):
+        end = min(first_start + first.timeline.horizon, second_start + second.timeline.horizon)
+        overlap_s = end - max(first_start, second_start)
+        shared_names = sorted(set(first.timeline.components) & set(second.timeline.components))
+        if first.timeline.origin == second.timeline.origin and overlap_s > 1e-3 and shared_names:
+            raise InputError.single(
+                second.file,
+                f"overlaps {first.file} by {overlap_s:.3g} s for {shared_names[0]}, which would be counted twice",
+                "pass only one of the two files",
+            )
 
 
 def fit_histories(
@@ -101,25 +96,14 @@ def fit_histories(
                 "check that the timeline was recorded on this cluster",
             )
     for machine in topology.machines:
-        observations = [
-            observation for history in histories for observation in _find_boots(history, machine.name)
-        ]
-        yield from _fit_duration(
-            f"machine.{machine.name}.boot",
-            observations,
-            table,
-            "boots",
-            "time from power-on or reboot to running",
-        )
+        boots = [boot for history in histories for boot in _find_boots(history, machine.name)]
+        meaning = "time from power-on or reboot to running"
+        yield from _fit_duration(f"machine.{machine.name}.boot", boots, table, "boots", meaning)
     for group in topology.raft_groups:
-        observations = [
-            observation
-            for history in histories
-            for observation in _find_leaderless_periods(history, group.name)
-        ]
+        periods = [p for history in histories for p in _find_leaderless_periods(history, group.name)]
         meaning = "time with quorum but no leader (informational; not used by the simulator)"
         yield from _fit_duration(
-            f"raft.{group.name}.leaderless", observations, table, "leaderless periods", meaning
+            f"raft.{group.name}.leaderless", periods, table, "leaderless periods", meaning
         )
     for workload in topology.workloads:
         if workload.is_blockchain:
@@ -147,13 +131,8 @@ def _find_boots(history: RecordedTimeline, machine: str) -> Iterator[DurationObs
         has_finished = outage[-1].end < history.timeline.horizon - 1e-9
         booting_s = sum(interval.length for interval in boot_intervals)
         if is_executed:
-            yield (
-                history,
-                MeasuredDuration.exactly(booting_s)
-                if has_finished
-                else MeasuredDuration(booting_s, math.inf),
-                boot_intervals[0],
-            )
+            measurement = MeasuredDuration(booting_s, booting_s if has_finished else math.inf)
+            yield history, measurement, boot_intervals[0]
             continue
         uncertainty = boot_intervals[0].uncertainty + _get_end_uncertainty(history.timeline, outage[-1])
         downtime_s = outage[-1].end - outage[0].start + outage[0].uncertainty + uncertainty
@@ -343,13 +322,14 @@ def _fit_reliability(
         for interval in history.timeline.get_intervals(component.name)
         if interval.state.serving
     )
-    failures = [
-        (history, outage)
-        for history in observed_histories
-        for outage in _find_failures(history.timeline, component)
-    ]
+    failures: list[tuple[RecordedTimeline, list[Interval]]] = []
+    evidence = []
+    for history in observed_histories:
+        outages = list(_find_failures(history.timeline, component))
+        failures += [(history, outage) for outage in outages]
+        what = f"failures of {component.name} in {history.timeline.horizon:.0f} s"
+        evidence.append(FitEvidence(history.file, what, len(outages), history.date))
     prior = RatePrior.from_bounds(reliability.rate, reliability.low, reliability.high)
-    evidence = _build_failure_evidence(observed_histories, failures, component.name)
     if prior.is_informative(exposure):
         rate = prior.estimate_posterior(len(failures), exposure)
         previous_row = Parameter(
@@ -360,7 +340,7 @@ def _fit_reliability(
             previous_row.name, Distribution.constant(float(f"{rate.mid:.6g}")), "1/s", "rate", rate,
             f"{len(failures)} failures in {exposure:.6g} s; prior: the spec's rate, "
             f"weighted as {prior.failures:.2g} " f"failures in {prior.exposure:.3g} s",
-            evidence, previous_row, meaning="failures per second of operation",
+            tuple(evidence), previous_row, meaning="failures per second of operation",
         )  # fmt: skip
     elif failures:
         yield UnfittedParameter(
@@ -411,19 +391,3 @@ def _find_failures(timeline: Timeline, component: Component) -> Iterator[list[In
             ):
                 continue
         yield outage
-
-
-def _build_failure_evidence(
-    observed_histories: Sequence[RecordedTimeline],
-    failures: Sequence[tuple[RecordedTimeline, list[Interval]]],
-    name: str,
-) -> tuple[FitEvidence, ...]:
-    return tuple(
-        FitEvidence(
-            history.file,
-            f"failures of {name} in {history.timeline.horizon:.0f} s",
-            sum(1 for source, _ in failures if source is history),
-            history.date,
-        )
-        for history in observed_histories
-    )
