@@ -257,7 +257,8 @@ class Router:
             if port_limit < server.limit:
                 server = _limit_rate(server, port_limit)
             failure, errors = f"{replica} returns errors", state.traffic.get_error_share(machine)
-            targets[endpoint] = _Target(failure, errors, path, (*channels, replica), channels, server)
+            queues = (*channels, replica)
+            targets[endpoint] = _Target(failure, errors, path, queues, channels=channels, server=server)
         return targets
 
     def _find_way(self, index: int, state: ServiceState, endpoint: Endpoint) -> _Way:
