@@ -21,7 +21,8 @@ from meshlab.model.spec import reference
 from meshlab.provision.export.policies import export_policies
 from meshlab.provision.plan.plan import Plan, Purpose
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.systems.aws.steps import OPERATIONS, build_plan_policy
+from meshlab.provision.systems.aws.steps import build_plan_policy
+from meshlab.provision.systems.aws.system import SYSTEM
 from support import needs
 from support.clock import WAIT_TIMEOUT_S
 from support.provision.aws_account import EmulatedAccount, account, build_aws_steps
@@ -37,7 +38,7 @@ __all__ = ["account"]
 REGION = "us-east-1"
 MAX_POLICY_CHARS = 6144
 """Characters of a managed policy, without white space (IAM user guide, "IAM and STS quotas")."""
-REPAIR_ACTIONS = {right for kind in OPERATIONS.values() for right in kind.repair_actions}
+REPAIR_ACTIONS = {right for kind in SYSTEM.operations for right in kind.repair_actions}
 CONDITIONAL_READS = {
     *("ec2:DescribeInstanceAttribute", "ec2:DescribeLaunchTemplateVersions", "ec2:DescribeVolumes"),
     *("route53:GetHostedZone", "route53:ListResourceRecordSets", "kms:ListAliases", "kms:ListResourceTags"),

@@ -329,6 +329,3 @@ class RemoveFromEndpoint(EndpointZone):
         if zone := self.find(context):
             dns.set_apex_addresses(aws, zone, self.addresses)
         return Result()
-
-
-OPERATIONS = (ElasticAddress, EndpointZone, RemoveFromEndpoint)

@@ -271,6 +271,3 @@ def _iter_taken_addresses(
         for address in required.addresses:
             if address in used:
                 yield f"{address} is in use by {interface['NetworkInterfaceId']}", "choose another `address`"
-
-
-OPERATIONS = (ExistingVpc, ExistingSubnet)

@@ -495,6 +495,3 @@ class InstancesRunning(AwsWaitOperation):
                 "zone": current.zone,
             }
         return Found.with_details(instances=addresses)
-
-
-OPERATIONS = (Ec2Instance, InstanceType, InstancesRunning)

@@ -193,6 +193,3 @@ def _diff_template(desired: Any, actual: Any, name: str = "") -> Iterator[FieldD
             yield from _diff_template(desired_item, actual_item)
     elif desired != actual and name in _TEMPLATE_LABELS:
         yield FieldDiff(_TEMPLATE_LABELS[name], actual, desired)
-
-
-OPERATIONS = (LaunchTemplate,)

@@ -96,6 +96,3 @@ class CheckNoLeftovers(AwsWaitOperation):
             message += f", except KMS key {retained_key.arn}"
         details = {"remains": list(self.remains)} if self.remains else {}
         return Found(Result(passed=True, message=message, details=details))
-
-
-OPERATIONS = (CheckNoLeftovers,)

@@ -314,12 +314,3 @@ class RouteTableOperation(AwsOperation):
         for step_id in self.subnet_steps:
             association = {"route_table_id": table_id, "subnet_id": config.get_id(step_id)}
             config.add_resource("aws_route_table_association", to_resource_name(step_id), association)
-
-
-OPERATIONS = (
-    VpcOperation,
-    VpcDns,
-    SubnetOperation,
-    InternetGatewayOperation,
-    RouteTableOperation,
-)

@@ -413,6 +413,3 @@ def has_completed(context: OperationContext, step: str) -> bool:
     """Whether a step has completed since the cluster was last destroyed."""
     history = context.journal.read_step_history(step) if context.journal is not None else []
     return any(record.kind in COMPLETION_KINDS for record in history)
-
-
-OPERATIONS = (AwsPreflight,)

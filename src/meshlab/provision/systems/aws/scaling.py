@@ -350,6 +350,3 @@ class AutoScalingGroup(AwsOperation):
                 return Found() if condition(self.find_all(context)) else Absent(status)
 
         context.wait_until(check, context.target.timeouts.deletion, self.step.title)
-
-
-OPERATIONS = (AutoScalingGroup,)

@@ -156,6 +156,3 @@ def _build_rule_block(rule: SecurityRule, peer: str) -> Attributes:
     else:
         block[f"cidr_ipv{ip_network(peer).version}"] = peer
     return block
-
-
-OPERATIONS = (SecurityGroupOperation,)

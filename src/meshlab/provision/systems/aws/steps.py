@@ -11,18 +11,8 @@ from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect, Step
-from meshlab.provision.systems.aws import (
-    addresses,
-    existing_network,
-    instances,
-    launch_template,
-    leftovers,
-    network,
-    preflight,
-    scaling,
-    security_group,
-)
-from meshlab.provision.systems.aws.access import auto_unseal, keys
+from meshlab.provision.systems.aws import addresses, existing_network, leftovers, network, scaling
+from meshlab.provision.systems.aws.access import keys
 from meshlab.provision.systems.aws.access.auto_unseal import add_auto_unseal_steps, get_unseal_resource_name
 from meshlab.provision.systems.aws.access.keys import DISK_KEY_STEP_ID, KEY_DELETION_DAYS, add_disk_key_step
 from meshlab.provision.systems.aws.access.policy import (
@@ -46,20 +36,6 @@ from meshlab.provision.systems.aws.preflight import AwsPreflight, InstanceStoreN
 from meshlab.provision.systems.aws.security_group import SECURITY_GROUP_STEP_ID, SecurityGroupOperation
 from meshlab.provision.systems.aws.volume import build_root_volume
 
-_OPERATION_MODULES = (
-    preflight,
-    network,
-    security_group,
-    existing_network,
-    keys,
-    auto_unseal,
-    launch_template,
-    instances,
-    leftovers,
-    addresses,
-    scaling,
-)
-OPERATIONS = {operation.name: operation for module in _OPERATION_MODULES for operation in module.OPERATIONS}
 INSTANCE_START_DURATION = StepDuration(25.0, 0.4, 1.0)
 TERMINATE_DURATION = StepDuration(45.0, 0.4, 1.0)
 

@@ -491,6 +491,3 @@ class ConfirmReplicas(WaitOperation):
                 "needs-you",
             )
         return Found()
-
-
-OPERATIONS = (ApplyReplica, LabelReplica, ScaleReplica, EraseVolumes, ConfirmReplicas)

@@ -91,6 +91,3 @@ def get_pod_uid(context: OperationContext, pod: str) -> str:
     with translate_kubernetes_errors(f"reading pod {pod}"):
         live_pod = context.connections.kubernetes.find("v1", "Pod", pod, NAMESPACE)
     return str(live_pod["metadata"]["uid"]) if live_pod else ""
-
-
-OPERATIONS = (RotateJwt, RestartChainPod)

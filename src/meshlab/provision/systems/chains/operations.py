@@ -224,6 +224,3 @@ class WaitForChainHead(WaitForChainRpc):
             return self._require_progress(context, tolerate_transient_errors(sample), watch.progressed_at)
 
         return self.wait_until(context, check_progress, math.inf)
-
-
-OPERATIONS = (WaitForChainRpc, WaitForChainHead)

@@ -22,9 +22,15 @@ def _list_chain_nodes(builder: PlanBuilder) -> Any:
 SYSTEM = System(
     "chains",
     operations=(
-        *operations.OPERATIONS,
-        *disruptions.OPERATIONS,
-        *jwt_rotation.OPERATIONS,
+        operations.WaitForChainRpc,
+        operations.WaitForChainHead,
+        disruptions.ApplyReplica,
+        disruptions.LabelReplica,
+        disruptions.ScaleReplica,
+        disruptions.EraseVolumes,
+        disruptions.ConfirmReplicas,
+        jwt_rotation.RotateJwt,
+        jwt_rotation.RestartChainPod,
         logins.LoginsPresent,
     ),
     bring_up=add_chain_steps,

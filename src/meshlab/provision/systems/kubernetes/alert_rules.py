@@ -47,6 +47,3 @@ class ApplyAlertRules(ApplyManifest):
 def _find_certificate(context: OperationContext) -> str:
     stored = context.secret_store.get(VAULT_CERTIFICATE)
     return decode_key_pair(stored).certificate if stored else ""
-
-
-OPERATIONS = (ApplyAlertRules,)

@@ -121,6 +121,3 @@ def read_published_ca_fingerprints(context: OperationContext, action: str) -> se
 
 def _get_ca_annotation(workload: Mapping[str, Any]) -> str:
     return str((workload["spec"]["template"]["metadata"].get("annotations") or {}).get(_CA_ANNOTATION, ""))
-
-
-OPERATIONS = (RestartSystemPods, WaitForOldCaRemoval)

@@ -261,6 +261,3 @@ def _try_evict(api: Any, namespace: str, pod: str) -> bool:
         if error.status != 404:
             raise
     return True
-
-
-OPERATIONS = (DrainNode, UncordonNode, NodeObject)

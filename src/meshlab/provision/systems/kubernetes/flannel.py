@@ -184,6 +184,3 @@ def _find_missing_features(context: OperationContext, wanted: list[str]) -> list
     if daemon_set is None or not all(is_condition_true(node, "Ready") for node in nodes):
         return []
     return sorted(set(wanted) - list_features(daemon_set))
-
-
-OPERATIONS = (SyncFlannel,)

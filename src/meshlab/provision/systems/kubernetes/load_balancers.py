@@ -65,6 +65,3 @@ class LoadBalancerServices(Operation):
             # Nothing can be deleted while the API is down. The final check of `destroy` reports any leftovers.
             return []
         return [service for service in services if service.get("spec", {}).get("type") == "LoadBalancer"]
-
-
-OPERATIONS = (LoadBalancerServices,)

@@ -82,6 +82,3 @@ def _list_collections(api: KubernetesApi, namespace: str) -> dict[str, str]:
         and {"list", "delete"} <= set(resource["verbs"])
         and resource["kind"] not in _GENERATED_KINDS
     }
-
-
-OPERATIONS = (StatefulSetClaim, RemoveEmptyNamespace)

@@ -339,6 +339,3 @@ class VerifyApiWrites(ActionOperation):
             context.connections.kubernetes.apply(manifest)
             context.connections.kubernetes.remove(manifest)
         return Result()
-
-
-OPERATIONS = (ApplyManifest, VerifyApiWrites)

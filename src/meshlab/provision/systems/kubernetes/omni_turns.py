@@ -63,6 +63,3 @@ class UpgradeWorker(FollowsUpgrade):
         if self._is_talos:
             return self.wait_for_upgrade(context)
         return self.wait_for_probe(context, context.target.timeouts.machine_running)
-
-
-OPERATIONS = (UpgradeWorker,)

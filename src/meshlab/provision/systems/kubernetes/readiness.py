@@ -200,6 +200,3 @@ class WorkloadsRecovered(_WorkloadCheck):
         timeouts = context.target.timeouts
         deadline = timeouts.chains_ready if self.has_chains else timeouts.pods_running
         return self.wait_until(context, lambda: self.probe(context), deadline)
-
-
-OPERATIONS = (MachineReady, RecordWorkloads, WorkloadsRecovered)

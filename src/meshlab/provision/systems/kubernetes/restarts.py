@@ -128,6 +128,3 @@ def _changed_after(definition: Resource, started_at: datetime | None) -> bool:
         return False
     # The kubelet reports whole seconds.
     return definition.updated.replace(microsecond=0) > started_at
-
-
-OPERATIONS = (ComponentsRestarted,)

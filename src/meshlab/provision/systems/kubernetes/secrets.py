@@ -336,4 +336,3 @@ class SolanaIdentity(ChainSecret):
 
 CHAIN_SECRETS: dict[str, type[ChainSecret]] = {secret.name: secret for secret in (EngineJwt, SolanaIdentity)}
 """By the name with which a chain's profile selects one."""
-OPERATIONS = (VaultTlsSecret, EngineJwt, SolanaIdentity)

@@ -196,6 +196,3 @@ def read_static_pod_versions(client: Any) -> dict[str, str]:
 def _get_proxy_image(daemon_set: Mapping[str, Any]) -> str:
     containers = daemon_set["spec"]["template"]["spec"]["containers"]
     return str(next((container["image"] for container in containers if container["name"] == KUBE_PROXY), ""))
-
-
-OPERATIONS = (UpgradeComponent, UpgradeKubeProxy)

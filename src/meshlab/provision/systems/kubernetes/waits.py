@@ -226,11 +226,3 @@ def describe_scheduling_failure(pod: Mapping[str, Any] | None) -> str:
         if condition["type"] == "PodScheduled" and condition["status"] == "False":
             return f" ({condition.get('message', '')})"
     return ""
-
-
-OPERATIONS = (
-    ApiReady,
-    NodesReady,
-    PodNetworkReady,
-    PodsRunning,
-)

@@ -123,6 +123,3 @@ class WaitForCaRotation(WaitOperation):
         """Wait long enough for every machine to pass through all three phases."""
         timeout_s = 3 * self.machine_count * context.target.timeouts.kubernetes_api
         return context.wait_until(lambda: self.probe(context), timeout_s, self.step.title)
-
-
-OPERATIONS = (RequestCaRotation, WaitForCaRotation)

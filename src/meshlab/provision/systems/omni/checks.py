@@ -191,6 +191,3 @@ class CheckOmniAccount(WaitOperation):
             if result.status == "unknown":
                 context.report_progress(f"warning: {result}")
         return Found.with_details(version=version)
-
-
-OPERATIONS = (CheckOmniAccount,)

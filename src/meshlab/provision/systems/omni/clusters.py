@@ -450,6 +450,3 @@ def _describe_stage(spec: Any) -> str:
         return "has not applied its machine config yet"
     stage_name = spec.DESCRIPTOR.fields_by_name["stage"].enum_type.values_by_number[spec.stage].name
     return str(stage_name).lower().replace("_", " ")
-
-
-OPERATIONS = (SyncOmniCluster, OmniClusterReady)

@@ -104,6 +104,3 @@ class IssueOmniKubeconfig(Operation):
             kubeconfig = omni.kubeconfig(context.cluster, "meshlab", [ADMIN_GROUP], TOKEN_LIFETIME)
         context.secret_store.put(KUBECONFIG, kubeconfig, replace=True)
         return Result(stored_secret=KUBECONFIG)
-
-
-OPERATIONS = (FetchOmniTalosconfig, IssueOmniKubeconfig)

@@ -364,6 +364,3 @@ class InspectMachine(WaitOperation):
                 else inspect_machine(context, omni, machine, self.disks, self.talos_version)
             )
         return MachineResult(uuid=machine.id, message=disk_description)
-
-
-OPERATIONS = (InspectMachine,)

@@ -393,10 +393,3 @@ def _is_dead_member(context: OperationContext, machine: Resource, address: str) 
             if not (isinstance(error, TalosError) and error.silent):
                 return False  # The steps that need the Talos API report it.
     return True
-
-
-OPERATIONS = (
-    JoinToken,
-    RevokeJoinToken,
-    MachineJoined,
-)

@@ -131,6 +131,3 @@ class StaleOmniMachines(Operation):
             return Absent(f"Omni still lists {', '.join(remaining)}") if remaining else Found()
 
         return context.wait_until(try_unlink, context.target.timeouts.deletion, self.step.title)
-
-
-OPERATIONS = (OmniClusterMember, StaleOmniMachines)

@@ -145,6 +145,3 @@ class ReconfigureMachine(SyncOmniCluster):
             raise StepFailed(
                 f"{self.step.title}: machine config rejected: {error}. Correct the patches and plan again"
             )
-
-
-OPERATIONS = (ReconfigureMachine,)

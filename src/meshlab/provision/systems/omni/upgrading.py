@@ -400,6 +400,3 @@ class WaitForOmniUpgrade(FollowsUpgrade, WaitOperation):
 
     def perform(self, context: OperationContext) -> Result:
         return self.wait_for_upgrade(context)
-
-
-OPERATIONS = (SetOmniVersion, WaitForOmniUpgrade)

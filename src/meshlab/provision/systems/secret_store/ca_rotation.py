@@ -296,6 +296,3 @@ def extract_cas(section: Mapping[str, Any]) -> ConfiguredCas:
         key=issuing.get("key") or "",
         accepted=tuple(accepted["crt"] for accepted in section.get("acceptedCAs") or ()),
     )
-
-
-OPERATIONS = (AdvanceCaRotation, UpdateMachineCas)

@@ -126,11 +126,3 @@ class AdoptResources(ActionOperation):
     def perform(self, context: OperationContext) -> Result:
         context.ownership.record(self.uids)
         return Result(details={"adopted_uids": list(self.uids)})
-
-
-OPERATIONS = (
-    AdoptResources,
-    TalosSecrets,
-    AdminTalosconfig,
-    ArchiveSecrets,
-)

@@ -6,7 +6,14 @@ from meshlab.provision.systems.secret_store.steps import add_archive_step, add_s
 
 SYSTEM = System(
     "strongbox",
-    operations=(*operations.OPERATIONS, *ca_rotation.OPERATIONS),
+    operations=(
+        operations.AdoptResources,
+        operations.TalosSecrets,
+        operations.AdminTalosconfig,
+        operations.ArchiveSecrets,
+        ca_rotation.AdvanceCaRotation,
+        ca_rotation.UpdateMachineCas,
+    ),
     bring_up=add_secret_store_steps,
     after_removal=add_archive_step,
 )

@@ -398,14 +398,3 @@ def with_discovery_delay(context: OperationContext, steps: Iterable[Step]) -> Op
             machines = WaitForMesh.from_step(step).machines
             return context.with_changes(explain_delay=partial(describe_stale_route, machines=machines))
     return context
-
-
-OPERATIONS = (
-    ReadyToBootstrap,
-    BootstrapEtcd,
-    WaitForEtcdVoters,
-    RemoveEtcdMember,
-    RejoinEtcd,
-    FetchKubeconfig,
-    WaitForMesh,
-)

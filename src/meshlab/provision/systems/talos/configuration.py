@@ -421,9 +421,3 @@ def require_known_cas(context: OperationContext, address: str, config: Secret[st
                 " with a backup from after its rotation",
                 "needs-you",
             )
-
-
-OPERATIONS = (
-    WaitForMaintenanceMode,
-    ApplyConfiguration,
-)

@@ -311,6 +311,3 @@ class VolumesReady(MachineOperation, WaitOperation):
         context.require_present(*self.step.reads)
         unready = describe_unready_volumes(context, self.address, self.volumes)
         return Absent("; ".join(unready), VOLUME_HINT) if unready else Found()
-
-
-OPERATIONS = (VolumesReady,)

@@ -97,6 +97,3 @@ def retag_installer(image: str, version: str) -> str:
     """Like `retag_image`, but the stock installer follows Talos to the repository that publishes that version."""
     is_stock = image.partition("@")[0].partition(":")[0] == LEGACY_INSTALLER
     return get_default_installer(version) if is_stock else retag_image(image, version)
-
-
-OPERATIONS = (ImageVersion,)

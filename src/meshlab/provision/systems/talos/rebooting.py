@@ -21,7 +21,7 @@ from meshlab.provision.systems.talos.calls import (
     probe_talos,
     translate_talos_errors,
 )
-from meshlab.provision.systems.talos.installer import Installation, VerifyExtensions, register_schematic
+from meshlab.provision.systems.talos.installer import Installation, register_schematic
 
 # Journal notes for the boot ID before a reboot, and for a rollback. Existing journals contain them: do not reword.
 BOOT_ID_PREFIX = "its boot id before: "
@@ -237,6 +237,3 @@ class ForfeitEtcdLeadership(MachineOperation):
 def supports_staged_upgrade(version: str) -> bool:
     """Return whether a Talos version has ``LifecycleService``, which installs an upgrade while the node runs."""
     return "machine.LifecycleService" not in get_nearest_minor(version).unsupported_services
-
-
-OPERATIONS = (RebootMachine, UpgradeTalos, StageTalosUpgrade, ForfeitEtcdLeadership, VerifyExtensions)

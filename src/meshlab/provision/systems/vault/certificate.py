@@ -129,6 +129,3 @@ def _is_same_certificate(first_pem: str, second_pem: str) -> bool:
         return ssl.PEM_cert_to_DER_cert(first_pem.strip()) == ssl.PEM_cert_to_DER_cert(second_pem.strip())
     except ValueError:
         return False
-
-
-OPERATIONS = (ReloadVaultCertificate,)

@@ -375,6 +375,3 @@ class RevokeRoot(VaultOperation):
                 client.revoke_self()
         context.secret_store.put(ROOT_REVOKED, Secret("yes", name=ROOT_REVOKED))
         return Result()
-
-
-OPERATIONS = (ConfigureAutopilot, EnableAudit, WriteVaultPolicy, EnableKvEngine, KubernetesAuth, RevokeRoot)

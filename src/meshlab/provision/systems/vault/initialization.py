@@ -241,6 +241,3 @@ class InitializeVault(WaitsOnVault):
     def absence_proves_no_effect(self, context: OperationContext) -> bool:
         # Absent means that every pod reported being uninitialised and that no keys are stored.
         return True
-
-
-OPERATIONS = (SetVaultDataDirectory, InitializeVault)

@@ -61,6 +61,3 @@ class KeepUnsealed(VaultOperation, FollowsUpgrade):
 
         self.wait_for_upgrade(context, unseal)
         return Result(details={"unsealed": unsealed_pods})
-
-
-OPERATIONS = (KeepUnsealed,)

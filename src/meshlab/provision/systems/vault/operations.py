@@ -383,12 +383,3 @@ def fetch_autopilot_state(
         translate_vault_errors("reading Vault autopilot state"),
     ):
         return client.autopilot()
-
-
-OPERATIONS = (
-    WaitForVaultListening,
-    UnsealVault,
-    RestartVaultPod,
-    WaitForVaultLeader,
-    WaitForVaultVoters,
-)

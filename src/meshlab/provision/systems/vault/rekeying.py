@@ -132,6 +132,3 @@ def _try_verification(rekey: RekeyClient, shares: Sequence[Secret[str]]) -> bool
             raise
         return False
     return True
-
-
-OPERATIONS = (Rekey,)

@@ -307,6 +307,3 @@ def _add_updates(builder: PlanBuilder, servers: _Servers, names: Sequence[str]) 
             caution=_STEP_DOWN_CAUTION if servers.is_active(name) else "",
         )
         previous = [step]
-
-
-OPERATIONS = (UpdateVaultPod, ReplaceStoppedVaultPod)

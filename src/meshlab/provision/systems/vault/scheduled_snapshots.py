@@ -152,6 +152,3 @@ class WaitForSnapshots(PodWatchingOperation, WaitOperation):
                     raise
                 return ""
         return output.decode(errors="replace").strip()[:200]
-
-
-OPERATIONS = (AllowSnapshots, WaitForSnapshots)

@@ -257,6 +257,3 @@ class RelabelKeyShares(Operation):
         if isinstance(self.probe(context), Absent):
             keys.record_seal_migration(context.secret_store)
         return Result()
-
-
-OPERATIONS = (FlagSealMigration, RestartForSealMigration, WaitForSealMigration, RelabelKeyShares)

@@ -242,6 +242,3 @@ class VerifyVaultRestore(ActionOperation, VaultOperation):
             return ""
         with connect_to_active(context, self.pods, root) as client, translate_vault_errors(self.step.title):
             return str(client.find(LEGACY_MARKER_PATH).get("copy", ""))
-
-
-OPERATIONS = (SaveVaultSnapshot, RestoreVaultSnapshot, WaitForRestoredVoters, VerifyVaultRestore)

@@ -282,9 +282,3 @@ class SealAccess(AwsOperation):
         # first, because an attached profile is what marks the removal as unfinished
         keys.set_hop_limit(aws, resource.id, 1)
         keys.disassociate_profile(aws, resource.access.association)
-
-
-OPERATIONS = (
-    SealAccess,
-    SealRole,
-)

@@ -155,6 +155,3 @@ class SealKey(KmsKeyOperation):
     name = "aws.seal-key"
     description_template = "unseals Vault of {}"
     terraform_name = "vault"
-
-
-OPERATIONS = (DiskKey, SealKey)

@@ -231,6 +231,3 @@ def read_chunks(path: Path) -> Iterator[bytes]:
 
 def _split_chunk(chunk: Any) -> Iterator[bytes]:
     return (chunk[start : start + CHUNK_BYTES] for start in range(0, len(chunk), CHUNK_BYTES))
-
-
-OPERATIONS = (SaveEtcdSnapshot, WipeEtcdData, RestoreEtcd, RestartKubelets)

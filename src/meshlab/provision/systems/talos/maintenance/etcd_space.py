@@ -91,6 +91,3 @@ class DisarmEtcdAlarm(MachineOperation):
         with translate_talos_errors(self.step.title), self.connect(context) as client:
             client.etcd_disarm()
         return Result()
-
-
-OPERATIONS = (DefragmentEtcd, DisarmEtcdAlarm)

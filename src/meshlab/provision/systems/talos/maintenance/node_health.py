@@ -141,6 +141,3 @@ class WipeEphemeral(MachineOperation):
 
 def _wipe_and_reboot(client: TalosClient) -> None:
     client.reset(graceful=False, reboot=True, wipe=list_runtime_partitions(client))
-
-
-OPERATIONS = (WaitForClockSync, WipeEphemeral)
