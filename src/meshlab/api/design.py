@@ -22,8 +22,9 @@ from meshlab.api.project.spec_file import (
     record_renames,
     record_save,
 )
-from meshlab.api.result import finish_plot, raise_missing_attribute, shorten
+from meshlab.api.result import finish_plot, raise_missing_attribute
 from meshlab.base.keywords import accepts_spec_keys
+from meshlab.base.messages.sanitize import shorten
 from meshlab.model import Component, InputError, Topology, UnknownComponent
 from meshlab.model.reference_date import resolve_date
 from meshlab.model.spec.schemas import cluster as schema

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
-from meshlab.api.result import MAX_REPR_LENGTH, Result, as_warnings, shorten
-from meshlab.base.messages.sanitize import sanitize_text
+from meshlab.api.result import MAX_REPR_LENGTH, Result, as_warnings
+from meshlab.base.messages.sanitize import sanitize_text, shorten
 from meshlab.importers.snapshot import Snapshot
 from meshlab.importers.snapshot.changes.comparison import STATE, SnapshotComparison
 from meshlab.importers.snapshot.changes.fields import Difference

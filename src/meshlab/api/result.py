@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, overload
 from meshlab.api import arguments, saving
 from meshlab.base.environment.manual import resolve_references
 from meshlab.base.messages.guesses import suggest_by_meaning
-from meshlab.base.messages.sanitize import format_count, join_truncated
+from meshlab.base.messages.sanitize import format_count, join_truncated, shorten
 from meshlab.base.messages.warning_note import WarningNote
 from meshlab.base.units import humanize_duration
 from meshlab.views.terminal import MAX_NOTES, SCREEN_LINES, SCREEN_WIDTH, count_screen_lines
@@ -422,11 +422,6 @@ def raise_missing_attribute(owner: object, name: str) -> Any:
 def format_name_list(names: Iterable[str], limit: int = 5) -> str:
     """Join names with commas, counting those past the first few."""
     return join_truncated(names, limit)
-
-
-def shorten(text: str, width: int) -> str:
-    """Cut text to a width, marking the cut."""
-    return text if len(text) <= width else text[: width - 1] + "…"
 
 
 def fits_repr(text: str) -> bool:

@@ -19,7 +19,7 @@ from meshlab.base.environment.extras import MissingExtra
 from meshlab.base.errors import InputError, MeshlabError
 from meshlab.base.folders import explain_write_errors, replacing_file
 from meshlab.base.folders.access import describe_read_only, is_read_only
-from meshlab.base.messages.sanitize import sanitize_text
+from meshlab.base.messages.sanitize import sanitize_text, shorten
 from meshlab.base.units import humanize_duration
 from meshlab.views.terminal import format_for_terminal, get_terminal_width
 
@@ -104,7 +104,7 @@ def update_status_line(text: str) -> None:
         return
     max_width = get_terminal_width(sys.stderr) - 1
     line = sanitize_text(text, single_line=True)
-    line = line if len(line) <= max_width else line[: max_width - 1] + "…"
+    line = shorten(line, max_width)
     print(f"\r{line}\x1b[K", end="", file=sys.stderr, flush=True)  # ESC [K erases the rest of the line
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from meshlab.base.messages.sanitize import format_count
+from meshlab.base.messages.sanitize import format_count, shorten
 from meshlab.views.terminal import MAX_NOTES, SCREEN_LINES, count_screen_lines
 from meshlab.views.text_table import text_table
 
@@ -44,7 +44,7 @@ def format_result(
     min_rows
         How many rows take precedence over notes.
     """
-    from meshlab.api.result import MAX_TEXT_LENGTH, shorten, tabulate_frame
+    from meshlab.api.result import MAX_TEXT_LENGTH, tabulate_frame
     from meshlab.base.messages.warning_note import WarningNote
 
     table = result._split_rows()

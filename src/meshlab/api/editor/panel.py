@@ -26,8 +26,8 @@ from meshlab.api.editor.fields import apply_fields, choose_copy_name
 from meshlab.api.editor.form import ComponentForm
 from meshlab.api.project.input_files import describe_stranded_rows
 from meshlab.api.project.spec_file import CompletedSave, PendingSave, get_own_file, prepare_save
-from meshlab.api.result import MAX_REPR_LENGTH, render_fold, shorten
-from meshlab.base.messages.sanitize import join_truncated
+from meshlab.api.result import MAX_REPR_LENGTH, render_fold
+from meshlab.base.messages.sanitize import join_truncated, shorten
 from meshlab.base.reporting.html import render_message
 from meshlab.capacity.evaluated_design import EvaluatedDesign
 from meshlab.capacity.usage.limits import find_component

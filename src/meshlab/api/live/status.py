@@ -6,8 +6,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from meshlab.api.live.readings import NOT_BUILT, UNKNOWN, HealthReading
-from meshlab.api.result import Table, build_frame, finish_plot, shorten
+from meshlab.api.result import Table, build_frame, finish_plot
 from meshlab.base.environment.extras import require_modules
+from meshlab.base.messages.sanitize import shorten
 from meshlab.model.states import State
 from meshlab.model.topology import UnknownComponent
 

@@ -19,6 +19,11 @@ def sanitize_text(text: str, *, single_line: bool = False) -> str:
     return _CONTROL_CHARACTERS.sub("\ufffd", text.replace("\r\n", "\n"))
 
 
+def shorten(text: str, width: int) -> str:
+    """Cut text to a width, marking the cut."""
+    return text if len(text) <= width else text[: width - 1] + "…"
+
+
 def cut_at_difference(values: Sequence[str], width: int) -> list[str]:
     """Cut long values to `width` characters around the place where they begin to differ, and mark each cut."""
     if all(len(value) <= width for value in values):

@@ -44,3 +44,8 @@ def dig(value: Any, *keys: str) -> Any:
             return None
         value = value.get(key)
     return value
+
+
+def fold_keys(value: Any) -> dict[str, Any]:
+    """Return a dict with its keys in lower case and without underscores, so that all spellings of a field match."""
+    return {key.lower().replace("_", ""): item for key, item in as_mapping(value).items()}

@@ -35,21 +35,21 @@ def parse_json(text: str, file: str, hint: str = "") -> Any:
     return _parse_within_limits(text, file, hint, JSON_LIMITS.with_env_overrides(), unique=True)
 
 
-def parse_json_documents(text: str, file: str, hint: str = "") -> list[Any]:
+def parse_json_documents(text: str, file: str) -> list[Any]:
     """Parse one JSON document, or several consecutive objects whose outer braces are not indented.
 
     kubectl prints multiple lists in this form, with other lines between them.
     """
     matches = list(_TOP_LEVEL_OBJECT_PATTERN.finditer(text))
     if len(matches) < 2 or text[: matches[0].start()].strip():
-        return [parse_json(text, file, hint)]
+        return [parse_json(text, file)]
     try:
-        return [parse_json(text, file, hint)]
+        return [parse_json(text, file)]
     except InputError:
         limits = JSON_LIMITS.with_env_overrides()
         return [
             _parse_within_limits(
-                match[0], file, hint, limits, unique=True, first_line=text.count("\n", 0, match.start()) + 1
+                match[0], file, "", limits, unique=True, first_line=text.count("\n", 0, match.start()) + 1
             )
             for match in matches
         ]

@@ -67,9 +67,9 @@ def format_steps(plan: Plan, rows: Sequence[dict[str, Any]], *, show_all: bool, 
     return "\n".join([*lines, *_format_legend(visible_rows)])
 
 
-def format_run_status(status: RunStatus | None, plan: Plan | None = None) -> list[str]:
-    """Describe the unfinished run, if one exists and it belongs to `plan`."""
-    if status is None or not status.open or (plan is not None and status.plan.run != plan.run):
+def format_run_status(status: RunStatus | None) -> list[str]:
+    """Describe the unfinished run, if one exists."""
+    if status is None or not status.open:
         return []
     line = status.describe()
     return [line[0].upper() + line[1:], *status.format_pause_notes()]

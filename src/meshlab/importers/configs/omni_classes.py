@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from meshlab.base.parsing import parse_json_documents
-from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_number, as_string, as_strings
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_number, as_string, as_strings, fold_keys
 from meshlab.importers.configs.document import parse_documents
 from meshlab.importers.configs.normalize import normalize_name, without_empty
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
@@ -38,14 +38,14 @@ class OmniClasses:
         classes = []
         for data, where, line in resources:
             metadata = as_mapping(data.get("metadata"))
-            spec = _normalize_keys(data.get("spec"))
+            spec = fold_keys(data.get("spec"))
             if metadata.get("type") != _TYPE:
                 continue
-            provider = _normalize_keys(spec.get("autoprovision")).get("providerdata")
+            provider = fold_keys(spec.get("autoprovision")).get("providerdata")
             if isinstance(provider, str):
                 provider = next((document.data for document in parse_documents(provider, file, line)), None)
             fields = _parse_selector_sizes(as_strings(spec.get("matchlabels"))) | _parse_provider_data(
-                _normalize_keys(provider)
+                fold_keys(provider)
             )
             name = normalize_name(as_string(metadata.get("id")))
             part = PartialComponent(MachineGroup, name, fields, where)
@@ -53,10 +53,6 @@ class OmniClasses:
                 part = part.with_gaps("host: the provider chooses the hypervisor; machines may share one")
             classes.append(part)
         return PartialSpec(classes=tuple(classes))
-
-
-def _normalize_keys(value: Any) -> dict[str, Any]:
-    return {key.lower().replace("_", ""): item for key, item in as_mapping(value).items()}
 
 
 def _parse_selector_sizes(selectors: list[str]) -> dict[str, Any]:
@@ -69,7 +65,7 @@ def _parse_selector_sizes(selectors: list[str]) -> dict[str, Any]:
 
 def _parse_provider_data(data: dict[str, Any]) -> dict[str, Any]:
     """The Proxmox, vSphere, libvirt and KubeVirt providers take memory in MiB and disks in GiB."""
-    drives = [data, *map(_normalize_keys, as_mappings(data.get("additionaldisks")))]
+    drives = [data, *map(fold_keys, as_mappings(data.get("additionaldisks")))]
     sizes = [as_number(drive.get("disksize") or drive.get("size")) * GIB for drive in drives]
     fields = {
         "cores": int(

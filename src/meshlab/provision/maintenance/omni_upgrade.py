@@ -7,6 +7,7 @@ their turns with the same guards, drains and waits as in direct mode.
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from meshlab.base.messages.sanitize import format_count
 from meshlab.live.talos.extensions import get_short_names
 from meshlab.model import Machine, State, Topology, Workload
 from meshlab.model.chains.replicas import as_designed
@@ -256,7 +257,7 @@ def _add_control_plane_waits(builder: PlanBuilder, goal: UpgradeGoal, request_st
         builder.add(
             "omni/talos-upgraded",
             WaitForOmniUpgrade(goal=goal),
-            title=f"Wait for Omni to upgrade {count} control-plane node{'' if count == 1 else 's'}",
+            title=f"Wait for Omni to upgrade {format_count(count, 'control-plane node')}",
             why="Reports a Talos version that fails to boot, which Omni would retry indefinitely.",
             duration=StepDuration(count * NODE_UPGRADE_S, 0.3, count * EMULATED_NODE_UPGRADE_S),
             needs=[request_step],

@@ -10,13 +10,12 @@ from dataclasses import dataclass, replace
 
 from meshlab.base.parsing.coercion import dig
 from meshlab.model import Machine, MeshlabError, Topology
+from meshlab.model.scheduling.nodes import CONTROL_PLANE
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.state.records import COMPLETION_KINDS
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.calls import connect_to_omni, list_eligible_machines
-
-_CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 
 
 @dataclass(frozen=True)
@@ -65,7 +64,7 @@ def _read_nodes(context: OperationContext) -> Members:
         if context.connections.kubernetes.ready():  # A list would wait for its timeout.
             workers = []
             for node in context.connections.kubernetes.list("v1", "Node"):
-                if _CONTROL_PLANE_LABEL not in (dig(node, "metadata", "labels") or {}):
+                if CONTROL_PLANE not in (dig(node, "metadata", "labels") or {}):
                     entries = dig(node, "status", "addresses") or ()
                     addresses = tuple(entry["address"] for entry in entries if entry["type"] != "Hostname")
                     workers.append(Member(node["metadata"]["name"], addresses))

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from meshlab.model import Topology
 from meshlab.model.alerts import format_backup_job
 from meshlab.model.data_files import find_pod_program
+from meshlab.model.scheduling.nodes import CONTROL_PLANE
 from meshlab.provision.manifests import vault
 from meshlab.provision.manifests.affinity import REQUIRED, build_node_selector
 from meshlab.provision.manifests.vault import Manifest
@@ -19,7 +20,6 @@ ETCD_NAMESPACE = "kube-system"
 UPLOAD_IMAGE = "buildpack-deps:trixie-curl"
 """Docker's official Debian image with curl and GnuPG."""
 _TALOSCTL_REPOSITORY = "ghcr.io/siderolabs/talosctl"
-_CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 _DEADLINE_S = 3000
 """Less than the shortest interval, so that a Job that hangs does not block the next one."""
 
@@ -47,7 +47,7 @@ def build_etcd_job(topology: Topology) -> Manifest:
         ],
         "env": [{"name": "NODE_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.hostIP"}}}],
     }
-    pod = {"hostNetwork": True, "nodeSelector": {_CONTROL_PLANE: ""}}
+    pod = {"hostNetwork": True, "nodeSelector": {CONTROL_PLANE: ""}}
     return _build_cron_job(topology, "etcd", ETCD_NAMESPACE, pod, _build_container("save", save, "keys"))
 
 
@@ -80,7 +80,7 @@ def _build_cron_job(
     pod = pod | {
         "restartPolicy": "Never",
         "automountServiceAccountToken": False,
-        "tolerations": [{"key": _CONTROL_PLANE, "operator": "Exists", "effect": "NoSchedule"}],
+        "tolerations": [{"key": CONTROL_PLANE, "operator": "Exists", "effect": "NoSchedule"}],
         "securityContext": {
             "runAsNonRoot": True,
             "runAsUser": 100,

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from itertools import combinations, pairwise
 
+from meshlab.base.messages.sanitize import format_count
 from meshlab.base.units import humanize_bandwidth
 from meshlab.model import Link, State, Topology
 from meshlab.model.network.internet import get_internet_routes, list_chain_sites
@@ -101,7 +102,7 @@ def _draw_tunnels(canvas: Canvas, left: SiteLayout, right: SiteLayout) -> None:
     canvas.add(Line(ends, style.MESH_COLOUR, 1.3, "-" if state.serving else "--", alpha=0.9, z=1.7))
     middle = (left.box.right + right.box.x) / 2
     title = "KubeSpan"
-    tunnels = f"{left_count * right_count:,} tunnel{'s' * (left_count * right_count != 1)}"
+    tunnels = format_count(left_count * right_count, "tunnel")
     if not canvas.layout.compact:
         title = f"{title} (WireGuard)"
         tunnels = f"{left_count} × {right_count} = {tunnels}"

@@ -23,14 +23,14 @@ from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.importers.snapshot import Detail, Record
 from meshlab.model import components
 from meshlab.model.assumptions.observed import build_observed_markers
+from meshlab.model.scheduling.nodes import CONTROL_PLANE
 
-_CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 _CONTROL_PLANE_LABELS = {
-    _CONTROL_PLANE,
+    CONTROL_PLANE,
     "node-role.kubernetes.io/master",
     "node-role.kubernetes.io/controlplane",
 }
-_CONTROL_PLANE_TAINT = f"{_CONTROL_PLANE}:NoSchedule"
+_CONTROL_PLANE_TAINT = f"{CONTROL_PLANE}:NoSchedule"
 _CORDON_TAINT = "node.kubernetes.io/unschedulable:NoSchedule"
 _NOT_READY_TAINT_PREFIXES = ("node.kubernetes.io/not-ready:", "node.kubernetes.io/unreachable:")
 _INSTANCE_TYPE = "node.kubernetes.io/instance-type"

@@ -27,12 +27,12 @@ from meshlab.importers.configs.normalize import (
 )
 from meshlab.model.components import FirewallRule
 from meshlab.model.components.settings import VXLAN_OVERHEAD_BYTES
+from meshlab.model.scheduling.nodes import CONTROL_PLANE
 
 _IMAGE_VERSION_PATTERN = re.compile(r":v?(\d{1,4}\.\d{1,4}\.\d{1,4}(?:-[0-9A-Za-z.-]{1,40})?)(?:@|$)")
 _PLATFORM = re.compile(r"/([a-z][a-z-]*?)-installer(?:-secureboot)?/")
 """The platform in an Image Factory installer name (siderolabs/image-factory, "Installer Images")."""
 _KEY_VALUE_PATTERN = re.compile(r"([^,=<:\s]+)[=<:]?([^,]*)")
-_CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 SELECTED_DISK = "a disk matched by a selector"
 _IGNORED_PATHS = (
     r"(\w+\.)?(version|debug|persist|apiVersion|kind|name|\$patch)",
@@ -143,7 +143,7 @@ class TalosSettings:
         From Talos 1.14, control-plane nodes run ordinary pods unless the config has the control-plane taint.
         """
         config = self.copy()
-        if self.role == "control-plane" and self.taints is not None and _CONTROL_PLANE not in self.taints:
+        if self.role == "control-plane" and self.taints is not None and CONTROL_PLANE not in self.taints:
             config.settings.setdefault("allow_scheduling", True)
         if self.apart:
             config.versions.setdefault("cni", "none")  # flannel has a document of its own
@@ -322,8 +322,8 @@ def _read_kube_node(config: TalosSettings, document: Document) -> None:
     keys = document.keys("taints")
     deleted = {key for key in keys if document.is_deletion("taints", key)}
     config.taints = {*(config.taints or ()), *keys} - deleted
-    if _CONTROL_PLANE in deleted:
-        _update_settings(config, document, "taints", _CONTROL_PLANE, allow_scheduling=True)
+    if CONTROL_PLANE in deleted:
+        _update_settings(config, document, "taints", CONTROL_PLANE, allow_scheduling=True)
     read_node_taints(config, document, "taints")
 
 

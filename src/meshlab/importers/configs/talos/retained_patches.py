@@ -20,6 +20,7 @@ from meshlab.importers.configs.talos.private_patches import expands_secrets, may
 from meshlab.importers.partial_spec import PartialComponent
 from meshlab.model.components import MachineGroup
 from meshlab.model.spec.inline_patch import PRIVATE_HEADER, InlinePatch
+from meshlab.model.spec.patch_reading import VARIABLE_PATTERN
 from meshlab.model.spec.plain_yaml import dump_portable_yaml
 
 CLUSTER, MACHINE = "cluster", "machine"
@@ -32,7 +33,6 @@ _SECRET_KEY_PATTERN = re.compile(
 _TAINT_LISTS = ("registerWithTaints", "tolerations", "matchExpressions")
 """Lists whose items have a `key` that is no secret."""
 _URL_CREDENTIALS_PATTERN = re.compile(r"://\S*(?:@|token=)", re.IGNORECASE)
-_VARIABLE_PATTERN = re.compile(r"\$\{env:(\w+)\}")
 _GENERATED_KEYS = {
     "machine": ("token", "ca", "acceptedCAs"),
     "cluster": (
@@ -124,7 +124,7 @@ class PatchRetainer:
         ]
         converted = [document for document in converted if document]
         text = "---\n".join(map(dump_portable_yaml, converted))
-        if names := sorted(set(_VARIABLE_PATTERN.findall(text))):
+        if names := sorted(set(VARIABLE_PATTERN.findall(text))):
             self.notes.append(
                 f"{where}: the value of {', '.join(names)}; set it in the environment before `plan`"
             )
@@ -169,7 +169,7 @@ class PatchRetainer:
             return [self._without_secrets(item, where, path) for item in value]
         if not isinstance(value, str) or not path:
             return value
-        if value in ("", "true", "false") or _VARIABLE_PATTERN.search(value):
+        if value in ("", "true", "false") or VARIABLE_PATTERN.search(value):
             return value
         name, separator, _ = value.partition("=") if path[-1] == "environment" else (path[-1], "", "")
         is_secret = _SECRET_KEY_PATTERN.fullmatch(name) and not set(path) & set(_TAINT_LISTS)

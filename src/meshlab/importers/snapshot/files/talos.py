@@ -6,7 +6,7 @@ The fields are those of Talos 1.5 to 1.14 and Omni 0.30 to 1.10. Omni's YAML has
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, as_strings, dig
+from meshlab.base.parsing.coercion import as_mapping, as_mappings, as_string, as_strings, dig, fold_keys
 from meshlab.importers.snapshot.health import Health, unix_time
 from meshlab.importers.snapshot.records import Record, system_record
 
@@ -87,7 +87,7 @@ def resource_record(
     updated
         Unix time of the resource's last change.
     """
-    fields = _fold_keys(spec) | _fold_keys(as_mapping(spec.get("status")))
+    fields = fold_keys(spec) | fold_keys(spec.get("status"))
     status: dict[str, Any]
     match resource_type.partition(".")[0]:
         case "Service" | "Services":
@@ -116,10 +116,6 @@ def resource_record(
         case _:
             return None
     return system_record(kind, name, health, file, line, node=node, **status)
-
-
-def _fold_keys(values: Mapping[str, Any]) -> dict[str, Any]:
-    return {key.lower().replace("_", ""): value for key, value in values.items()}
 
 
 def _parse_service(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[str, Any]]:

@@ -114,7 +114,7 @@ def read(summary: Summary) -> str:
     files = summary.files
     lines = sum(file.lines - file.blank for file in files)
     formats = join_names(sorted({name for file in files for name in file.formats}))
-    return f"{format_count(len(files), 'file')}, {lines:,} line{'s' * (lines != 1)}" + (
+    return f"{format_count(len(files), 'file')}, {format_count(lines, 'line')}" + (
         f" ({formats})" if formats else ""
     )
 

@@ -51,6 +51,7 @@ from meshlab.provision.systems.secret_store.ca_rotation import (
     UpdateMachineCas,
     extract_cas,
 )
+from meshlab.provision.systems.secret_store.steps import SECRET_STORE_DURATION
 from meshlab.provision.systems.talos.calls import probe_talos
 from meshlab.provision.systems.vault.keys import INIT_REPLY, has_token
 from meshlab.provision.systems.vault.operations import RestartVaultPod
@@ -64,7 +65,6 @@ from meshlab.provision.systems.vault.steps import (
 CaComponent = Literal["talos", "kubernetes"]
 CA_BY_COMPONENT: Mapping[CaComponent, RotatableCA] = {"talos": "os", "kubernetes": "kubernetes"}
 
-SECRET_STORE_DURATION = StepDuration(0.5, 0.3, 0.5)
 NODE_UPDATE_DURATIONS: Mapping[CaComponent, StepDuration] = {
     "talos": StepDuration(3.0, 0.5, 0.5),
     "kubernetes": StepDuration(45.0, 0.5, 4.0),

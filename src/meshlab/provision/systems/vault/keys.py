@@ -181,9 +181,9 @@ def _get_next_archive_name(store: SecretStore) -> str:
     return f"{PREVIOUS_KEYS_PREFIX} {archived_count + 1:04}"
 
 
-def get_rekey_token(store: SecretStore, name: str = INIT_REPLY) -> str:
-    """Return the client token of the rekey that created a key set; empty for the initial keys."""
-    return str(_load_json(store, name).get("made_by", "")) if name in store else ""
+def get_rekey_token(store: SecretStore) -> str:
+    """Return the client token of the rekey that created the current keys; empty for the initial keys."""
+    return str(_load_json(store, INIT_REPLY).get("made_by", "")) if INIT_REPLY in store else ""
 
 
 def _load_json(store: SecretStore, name: str) -> dict[str, Any]:

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from html import escape
 
+from meshlab.base.messages.sanitize import shorten
 from meshlab.model import State, Topology
 from meshlab.model.health.forks import assume_upgraded
 from meshlab.provision.drain_preview import preview_drains
@@ -189,7 +190,7 @@ def _format_value(value: object) -> str:
     if isinstance(value, (list, tuple)):
         value = ", ".join(map(str, value))
     text = {True: "yes", False: "no"}.get(value, str(value)) if isinstance(value, bool) else str(value)
-    return text if len(text) <= 120 else f"{text[:119]}…"
+    return shorten(text, 120)
 
 
 def _describe_impact(impacts: StepImpacts, step: Step, topology: Topology) -> list[str]:
