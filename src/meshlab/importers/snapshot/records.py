@@ -138,6 +138,16 @@ class Record:
         """The state that the object itself reports."""
         return derive_health(self.kind, self.data)
 
+    @property
+    def event_subject(self) -> dict[str, Any]:
+        """The reference to the object that an Event is about, in either API group."""
+        return as_mapping(self.get("involvedObject") or self.get("regarding"))
+
+    @property
+    def event_timestamp(self) -> Any:
+        """The timestamp of an Event's last occurrence, or None."""
+        return self.get("series", "lastObservedTime") or self.get("lastTimestamp") or self.get("eventTime")
+
     def condition(self, name: str) -> dict[str, Any]:
         """Return the condition of this type; empty if the object has none."""
         return find_status_condition(self.data, name)

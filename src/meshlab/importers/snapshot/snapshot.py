@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from functools import cached_property
 
 from meshlab.base.messages.sanitize import join_truncated
-from meshlab.base.parsing.coercion import as_mapping, as_string
+from meshlab.base.parsing.coercion import as_string
 from meshlab.importers.snapshot.config_maps import CONFIG_MAP, record_confirmed_hosts
 from meshlab.importers.snapshot.coverage import Coverage
 from meshlab.importers.snapshot.health import Health
@@ -125,13 +125,13 @@ class Snapshot:
         config_hash = record.get("metadata", "annotations", "kubernetes.io/config.mirror")
         accepted_uids = (None, uid, record.name, config_hash)
         events = self._events.get(record.key, [])
-        return [event for event in events if not uid or get_event_subject(event).get("uid") in accepted_uids]
+        return [event for event in events if not uid or event.event_subject.get("uid") in accepted_uids]
 
     @cached_property
     def _events(self) -> dict[Key, list[Record]]:
         events: dict[Key, list[Record]] = {}
         for event in self.get_records("Event"):
-            subject = get_event_subject(event)
+            subject = event.event_subject
             kind = as_string(subject.get("kind"))
             namespace = resolve_namespace(kind, subject.get("namespace") or event.namespace)
             events.setdefault((kind, namespace, as_string(subject.get("name"))), []).append(event)
@@ -158,14 +158,10 @@ class Snapshot:
         return f"{kind} objects were not read"
 
 
-def get_event_subject(event: Record) -> dict[str, object]:
-    return as_mapping(event.get("involvedObject") or event.get("regarding"))
-
-
 def _described_object(record: Record) -> tuple[str, str]:
     """Return the kind and name of the object that a record is about."""
     if record.kind == "Event":
-        subject = get_event_subject(record)
+        subject = record.event_subject
         return as_string(subject.get("kind")), as_string(subject.get("name"))
     return record.kind.removesuffix("Metrics"), record.name
 

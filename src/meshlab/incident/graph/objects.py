@@ -209,8 +209,7 @@ class ObjectIndex:
         """Return the seconds from an Event's last occurrence to the capture; infinity if unknown."""
         if (age_s := event.get("metadata", "ageSeconds")) is not None:
             return as_number(age_s)
-        times = (event.get("series", "lastObservedTime"), event.get("lastTimestamp"), event.get("eventTime"))
-        age_s = self.get_age(next(filter(None, times), None))
+        age_s = self.get_age(event.event_timestamp)
         return math.inf if age_s is None else age_s
 
     def get_age(self, timestamp: object) -> float | None:
@@ -279,7 +278,7 @@ def get_namespace(record: Record) -> str:
 
 
 def get_event_subject(event: Record) -> tuple[str, str]:
-    subject = as_mapping(event.get("involvedObject") or event.get("regarding"))
+    subject = event.event_subject
     return as_string(subject.get("kind")), as_string(subject.get("name"))
 
 

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from meshlab.base.parsing.coercion import as_mappings, as_number, as_string, dig
 from meshlab.importers.snapshot.health import unix_time
 from meshlab.importers.snapshot.records import Key, Record
-from meshlab.importers.snapshot.snapshot import Snapshot, get_event_subject
+from meshlab.importers.snapshot.snapshot import Snapshot
 
 MIN_PROBE_FAILURES = 3
 """The default `failureThreshold`. Fewer failures are usual while a container starts or stops."""
@@ -54,8 +54,7 @@ def get_event_time(event: Record, captured_at: float) -> float:
     """Return the Unix time of an Event's last occurrence, or 0."""
     if (age_s := event.get("metadata", "ageSeconds")) is not None and math.isfinite(captured_at):
         return captured_at - as_number(age_s)
-    times = (event.get("series", "lastObservedTime"), event.get("lastTimestamp"), event.get("eventTime"))
-    return unix_time(next(filter(None, times), None)) or 0.0
+    return unix_time(event.event_timestamp) or 0.0
 
 
 class Outcomes:
@@ -154,7 +153,7 @@ class Outcomes:
     def _events_by_owner(self) -> dict[tuple[str, str], list[_EventSeries]]:
         events = defaultdict(list)
         for event in self.snapshot.get_records("Event"):
-            subject = get_event_subject(event)
+            subject = event.event_subject
             name = as_string(subject.get("name"))
             if subject.get("kind") == "Pod":
                 pod = self.snapshot.find("Pod", event.namespace, name)
