@@ -10,6 +10,7 @@ from typing import Any
 import ipywidgets as widgets
 
 from meshlab.base.errors import MeshlabError
+from meshlab.base.keywords import accepts_keywords
 from meshlab.base.messages.sanitize import format_count
 from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
 from meshlab.capacity.progress import Progress
@@ -112,6 +113,7 @@ class WhatIfPanel(Panel):
         self._edits = edits
         self._refresh()
 
+    @accepts_keywords(vars(Change()))
     @synchronized
     def set_sliders(self, *, months: int | None = None, **fields: Any) -> None:
         """Set the planning horizon, or any field of `Change` that is not None, and update the results."""
