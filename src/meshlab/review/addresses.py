@@ -167,7 +167,7 @@ def check_reserved_ranges(topology: Topology) -> Iterator[Finding]:
                 f"{cidr} is used by {used_by}, and overlaps {description}",
                 "Hosts that use this range locally do not route it, so they cannot reach nodes or APIs in it.",
                 description,
-                "Choose a private CIDR that does not overlap this range.",
+                fix="Choose a private CIDR that does not overlap this range.",
             )
 
 
@@ -196,7 +196,7 @@ def check_ranges_overlap(topology: Topology) -> Iterator[Finding]:
             else "Nodes route pod and service addresses inside the cluster, and KubeSpan routes a range to the first "
             "peer that announces it. Other hosts in the overlapping range become unreachable.",
             f"{first_range.description}; {second_range.description}",
-            "Change one of the two ranges"
+            fix="Change one of the two ranges"
             + (
                 "; pod and service CIDRs cannot be changed after the cluster is created."
                 if {"pods", "services"} & {first_range.kind, second_range.kind}

@@ -344,7 +344,7 @@ def check_chain_deployable(topology: Topology) -> Iterator[Finding]:
                 f"meshlab cannot deploy {workload.name} with its settings",
                 "The analyses can use them, but `plan` and `export` refuse them.",
                 evidence,
-                f"{str(error).removeprefix(f'{workload.name}: ').rstrip('.')}.",
+                fix=f"{str(error).removeprefix(f'{workload.name}: ').rstrip('.')}.",
             )
             continue
         if notes := [note for replica in replicas for note in replica.configuration.notes]:

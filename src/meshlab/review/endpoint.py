@@ -54,7 +54,7 @@ def check_single_machine_endpoint(topology: Topology) -> Iterator[Finding]:
         "cannot find the other API servers. Replacing or renaming it means reconfiguring all nodes.",
         f"networks: endpoint {topology.networks.endpoint}; "
         + (f"load-balancers {balancer.name}: targets" if balancer else f"machines {machine.name}"),
-        "Use a load balancer, a shared virtual IP, or a DNS name for all control-plane nodes.",
+        fix="Use a load balancer, a shared virtual IP, or a DNS name for all control-plane nodes.",
     )
 
 
@@ -85,7 +85,7 @@ def check_endpoint_owner(topology: Topology) -> Iterator[Finding]:
         "is unreachable, workers "
         "cannot join and kubectl fails.",
         f"networks: endpoint {endpoint}; no machine and no load balancer has that address",
-        "Use the name or address of the control plane's load balancer, and add it to `load-balancers`.",
+        fix="Use the name or address of the control plane's load balancer, and add it to `load-balancers`.",
     )
 
 

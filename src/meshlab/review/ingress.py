@@ -62,7 +62,7 @@ class Opening:
             f"{self.subject} {effect} to the internet",
             why,
             self.evidence,
-            f"{fix} {self.hint}".strip(),
+            fix=f"{fix} {self.hint}".strip(),
             edit=edit,
         )
 

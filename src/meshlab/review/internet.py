@@ -65,7 +65,7 @@ def check_single_uplink(topology: Topology) -> Iterator[Finding]:
                 if len(routes.stated_uplinks[site]) == 1
                 else "only one entry in `uplinks` is fast enough"
             ),
-            f"Give {site} two `uplinks` from independent providers, each fast enough for all traffic"
+            fix=f"Give {site} two `uplinks` from independent providers, each fast enough for all traffic"
             + (", and remove `internet-via`." if gateway else "."),
             lacks_input=is_assumed,
         )

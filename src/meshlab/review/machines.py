@@ -60,7 +60,7 @@ def check_below_talos_minimum(topology: Topology) -> Iterator[Finding]:
             if role == "control-plane"
             else "Talos, the kubelet and CNI pods use part of each node before any workload starts.",
             f"machines {join_names(machines)}: memory, cores",
-            f"Provide at least {_format_resources(*TALOS_REQUIREMENTS[role]['recommended'])}, "
+            fix=f"Provide at least {_format_resources(*TALOS_REQUIREMENTS[role]['recommended'])}, "
             "plus capacity for your pods.",
         )
 
@@ -234,7 +234,7 @@ def check_single_time_server(topology: Topology) -> Iterator[Finding]:
         )
         + " A wrong clock also goes undetected: certificates are rejected and tokens expire early.",
         f"networks: time-servers {join_names(servers)}",
-        "Use four time servers outside the cluster, or omit `time-servers` to use time.cloudflare.com.",
+        fix="Use four time servers outside the cluster, or omit `time-servers` to use time.cloudflare.com.",
         # An external server may be the only one that the machines can reach.
         edit=None if external_count else set_settings("networks", time_servers=()),
     )

@@ -113,7 +113,7 @@ def check_omni_kms_reboot(topology: Topology) -> Iterator[Finding]:
             "nodes cannot boot while Omni is unreachable, because it holds their disk encryption keys",
             reason,
             f"orchestrator {omni.name}: disk-encryption true, hosted {omni.hosted}",
-            "Add a second key slot that works offline (TPM), or disable Omni's disk encryption.",
+            fix="Add a second key slot that works offline (TPM), or disable Omni's disk encryption.",
         )
     else:
         yield report_info(
@@ -153,7 +153,7 @@ def check_etcd_backups(topology: Topology) -> Iterator[Finding]:
                 else f"{group.name} has no backups in Omni, so a permanent loss of quorum loses the cluster",
                 "Omni restores etcd only from its own backups, not from a surviving member or another snapshot.",
                 f"orchestrator {omni.name}: backup-every is {'set' if is_enabled else '0'}",
-                "`meshlab doctor` checks Omni's backup store. Direct mode needs `backups`."
+                fix="`meshlab doctor` checks Omni's backup store. Direct mode needs `backups`."
                 if is_enabled
                 else "Set `orchestrator.backup-every: 1h`, and give Omni a backup store.",
                 edit=None if is_enabled else set_fields(omni, backup_every=3_600.0),

@@ -222,7 +222,7 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
             reason,
             "nat: true on both, in different sites: "
             + "; ".join(f"{source.name} - {target.name}" for source, target in nat_pairs[:4]),
-            "Forward UDP 51820 to the machines of one site and announce the public address "
+            fix="Forward UDP 51820 to the machines of one site and announce the public address "
             "(KubeSpanEndpointsConfig extraAnnouncedEndpoints), or give them public addresses.",
         )
     if private_pairs := [(a, b) for a, b in unreachable_pairs if not (a.nat and b.nat)]:
@@ -340,7 +340,7 @@ def check_site_connectivity(topology: Topology) -> Iterator[Finding]:
                 if behind_nat
                 else "private addresses, and no link is `routed`"
             ),
-            "Enable KubeSpan and its discovery service: add `overlay: {discovery: discovery}` and `discovery: {}`. "
+            fix="Enable KubeSpan and its discovery service: add `overlay: {discovery: discovery}` and `discovery: {}`. "
             "For a VPN, peering or leased line, set `routed: true` on the link, and admit the other site in "
             "the firewalls.",
         )

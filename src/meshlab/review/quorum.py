@@ -165,7 +165,7 @@ def check_etcd_over_slow_link(topology: Topology) -> Iterator[Finding]:
             "Late heartbeats trigger needless elections, which pause writes. The heartbeat should be about one round "
             "trip, and the election timeout at least ten.",
             f"link {link.name}: latency; raft-groups {group.name}: heartbeat, election; etcd tuning guide",
-            f"Keep voters in one region, or set the heartbeat to {heartbeat_ms} ms and the election "
+            fix=f"Keep voters in one region, or set the heartbeat to {heartbeat_ms} ms and the election "
             f"timeout to at least {election_ms} ms.",
             edit=edit if is_specified(link, "latency") else None,
         )

@@ -81,7 +81,7 @@ def check_disk_too_small(topology: Topology) -> Iterator[Finding]:
                 + (f"disk {load.disk.name}; a volume cannot span disks" if is_one_of_several else "for data"),
                 "A full disk stops the pods that write to it, and some databases do not recover.",
                 f"machines {machine.name}: disks; workloads: storage",
-                "Use a larger disk, or prune the data.",
+                fix="Use a larger disk, or prune the data.",
             ).downgrade_if_assumed((machine, "disks"), *((topology[name], "storage") for name in names))
 
 
@@ -104,7 +104,7 @@ def check_volume_size_unstated(topology: Topology) -> Iterator[Finding]:
             f"the data volume of {workload.name} has no stated size{assumption_note}",
             "A bring-up needs the size, and capacity checks cannot tell whether the data fits.",
             f"workloads {workload.name}: storage",
-            "Set `storage` on the workload.",
+            fix="Set `storage` on the workload.",
             lacks_input=True,
         )
     regions = {site.name for site in topology.sites if site.place == "aws-region"}
@@ -212,7 +212,7 @@ def check_etcd_quota(topology: Topology) -> Iterator[Finding]:
             "At the quota, etcd rejects writes until you compact, defragment and disarm the alarm. Only "
             f"defragmentation frees space, and it blocks the member for about {defrag_time} with a full database.",
             f"raft-groups {group.name}: quota {humanize_bytes(group.quota)}",
-            "Keep the quota at 8 GiB or less and alert at 80 %. Defragment one member at a time, leader last "
+            fix="Keep the quota at 8 GiB or less and alert at 80 %. Defragment one member at a time, leader last "
             "(talosctl etcd defrag). Move events to a separate etcd before the database grows too large.",
         )
 

@@ -273,7 +273,7 @@ def check_kubernetes_talos_mismatch(topology: Topology) -> Iterator[Finding]:
             f"{format_version(row.highest)}" + ("; one of the two versions is assumed" if is_assumed else ""),
             reason,
             evidence + f"data/versions.csv: {row.source}",
-            fix,
+            fix=fix,
         )
 
 

@@ -229,7 +229,7 @@ def check_tolerates_lost_node(topology: Topology) -> Iterator[Finding]:
             f"the pods of {workload.name} {effect} an unreachable node",
             "They do not run until the node recovers or is deleted, even if other nodes have free capacity.",
             f"workloads {workload.name}: tolerations {', '.join(workload.tolerations)}",
-            "Tolerate only the taints that the workload needs, by key.",
+            fix="Tolerate only the taints that the workload needs, by key.",
         )
 
 
@@ -292,6 +292,6 @@ def _report_missing_path(
         + (f"; based on assumed values: {join_names(assumed)}" if assumed else ""),
         "A pod serves only if it reaches a replica of everything that it needs, or the primary where there is one.",
         blockers[server],
-        "Open the path, or keep both in one site with `node-selector`. If the client can serve without the dependency, "
-        "list it in `optional-needs`.",
+        fix="Open the path, or keep both in one site with `node-selector`. If the client can serve without the "
+        "dependency, list it in `optional-needs`.",
     )

@@ -436,13 +436,17 @@ class ChainDeployment(NamedTuple):
             self.configure_network(settings),
             *(client.configure(settings) for client in self.containers),
         ]
-        return NodeDefaults(
-            options={name: options for part in parts for name, options in part.options.items()},
-            files={name: text for part in parts for name, text in part.files.items()},
-            network_id=next((part.network_id for part in parts if part.network_id), ""),
-            notes=tuple(note for part in parts for note in part.notes),
-            pruning_hazard=next((part.pruning_hazard for part in parts if part.pruning_hazard), ""),
-        )
+        options: dict[str, Options] = {}
+        files: dict[str, str] = {}
+        network_id = hazard = ""
+        notes: tuple[str, ...] = ()
+        for part in parts:
+            options.update(part.options)
+            files.update(part.files)
+            network_id = network_id or part.network_id
+            notes += part.notes
+            hazard = hazard or part.pruning_hazard
+        return NodeDefaults(options, files, network_id, notes, hazard)
 
 
 def reserve_options(options_by_reason: Mapping[str, str]) -> dict[str, str]:

@@ -102,7 +102,7 @@ def run_control_plane(
     history = ControlPlaneHistory()
     api = kubernetes_api(topology)
     if api is not None:
-        _ApiSimulation(api, parameters, faults, etcd, streams, horizon).record(history, topology)
+        _ApiSimulation(api, parameters, faults, etcd, streams, horizon=horizon).record(history, topology)
     if api is not None or topology.applications or topology.platform.chain_services:
         for machine in topology.machines:
             if not unchanged or machine.name not in unchanged:
@@ -364,7 +364,7 @@ def simulate_secondary_api(
     horizon: float,
 ) -> list[Interval]:
     """Return the states of an API service other than the Kubernetes API, assuming the same start-up times."""
-    simulation = _ApiSimulation(api, parameters, faults, store, streams, horizon)
+    simulation = _ApiSimulation(api, parameters, faults, store, streams, horizon=horizon)
     servers = [simulation.simulate_server(member)[0] for member in api.members]
     builder = IntervalBuilder(api.name)
     for start, _, serving, cause in union_tracks(*servers, Track(False)).spans(horizon):

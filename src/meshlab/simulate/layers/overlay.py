@@ -296,7 +296,9 @@ def build_overlay(
     }
     timers = OverlayTimers.from_parameters(parameters)
     mesh_down = _build_mesh_outages(topology, parameters, faults, streams)
-    return OverlayHistory(topology, underlay, faults, streams, timers, peers_discovered, mesh_down)
+    return OverlayHistory(
+        topology, underlay, faults, streams, timers, peers_discovered=peers_discovered, mesh_down=mesh_down
+    )
 
 
 def _build_discovery_track(

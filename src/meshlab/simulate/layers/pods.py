@@ -12,7 +12,7 @@ without a node, and `open` whether each node accepts new pods. A `Binding` is on
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
@@ -35,10 +35,6 @@ if TYPE_CHECKING:
     from meshlab.model.scheduling.scheduler import Pod
     from meshlab.simulate.layers.event_loop import Action, EventLoop
     from meshlab.simulate.layers.infrastructure import Infrastructure
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from meshlab.simulate.layers.event_loop import Action, EventLoop
     from meshlab.simulate.parameters import Parameters
 
 _MIN_BACKOFF_S = 0.001

@@ -26,9 +26,6 @@ if TYPE_CHECKING:
 
     Samples = NDArray[np.float64]
     Indices = NDArray[np.intp]
-if TYPE_CHECKING:
-    from meshlab.model import Topology
-    from meshlab.simulate.paths.network import Connection
 
 WIREGUARD_DELAY = Distribution.triangular(20e-6, 50e-6, 150e-6, source="E.wireguard added_latency_kernel [E]")
 """Seconds per direction, without load."""

@@ -73,7 +73,9 @@ def _read_database_gauges(scrapes: Sequence[Scrape], topology: Topology) -> Iter
             exact = Estimate(value, value, value)
             evidence = (_cite(scrape, metric, 1),)
             name = f"raft.{group.name}.{quantity}"
-            yield ParameterFit(name, Distribution.constant(value), "B", "value", exact, "gauge", evidence)
+            yield ParameterFit(
+                name, Distribution.constant(value), "B", "value", exact, method="gauge", evidence=evidence
+            )
 
 
 def _fit_disk_latency(
