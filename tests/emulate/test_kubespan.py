@@ -21,8 +21,10 @@ from meshlab.emulate.kubespan.identity import KubeSpanIdentity, node_address, ul
 from meshlab.emulate.kubespan.peer import PeerTunnel, next_endpoint, recalculate_state, with_endpoint
 from meshlab.emulate.timings import KubeSpanTimings
 from meshlab.live.talos import resources as types
+from meshlab.live.talos.resources import KUBESPAN_PEER_SPEC
 from meshlab.live.talos.secrets_bundle import SecretsBundle
 from support.clock import WAIT_TIMEOUT_S
+from support.talos_calls import watch_resources
 
 TALOS_TIMINGS = KubeSpanTimings()
 
@@ -209,13 +211,13 @@ def test_watch_reports_new_peer(tmp_path: Path, bundle: SecretsBundle) -> None:
             await until(
                 lambda: master.services.get("apid") and master.services.get("apid").state == "Running", "apid"
             )
-            changes = site.client(11).watch("KubeSpanPeerSpecs", timeout_s=WAIT_TIMEOUT_S)
-            assert (await read_next(changes)).kind == "bootstrapped"
+            changes = watch_resources(site.client(11), KUBESPAN_PEER_SPEC, timeout_s=WAIT_TIMEOUT_S)
+            assert (await read_next(changes))[0] == "bootstrapped"
             await site.machine(
                 "worker-1", 21, user_data=site.config("worker-1", "worker"), installed=True
             ).power_on()
-            created = await read_next(changes)
-            assert (created.kind, created.resource.spec.label) == ("created", "worker-1")
+            event, resource = await read_next(changes)
+            assert (event, resource.spec.label) == ("created", "worker-1")
             changes.close()
 
     asyncio.run(scenario())

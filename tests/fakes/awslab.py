@@ -14,13 +14,13 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from meshlab.emulate.aws.cloud import AwsCloud
 from meshlab.emulate.aws.images import image_id, talos_image_name
 from meshlab.emulate.aws.instances import PowerHooks
 from meshlab.emulate.aws.moto.backend import MotoBackend
-from meshlab.emulate.aws.settings import INSTANT, AwsSettings
+from meshlab.emulate.aws.settings import AwsSettings
 from meshlab.live.aws.credentials import AwsCredentials
 from meshlab.live.secret import Secret
+from support.aws_faults import INSTANT, ScheduledFaultCloud
 from support.clock import WAIT_TIMEOUT_S, ManualClock
 
 UNKNOWN_CREDENTIALS = AwsCredentials("AKIAANYBODYANYBODYAN", Secret("guessed"))
@@ -97,7 +97,7 @@ class LabNetwork:
 class AwsLab:
     """An AWS emulator and its boto3 clients."""
 
-    cloud: AwsCloud
+    cloud: ScheduledFaultCloud
     run: Callable[[Coroutine[Any, Any, Any]], Any]
     clients: dict[tuple[str, int], Any] = field(default_factory=dict)
 
@@ -150,7 +150,9 @@ def make_lab(loop: BackgroundLoop, moto: MotoBackend) -> Iterator[Callable[..., 
     ) -> AwsLab:
         loop.run(moto.reset())
         clock_options: Any = {} if clock is None else {"clock": clock.now, "sleep": clock.wait}
-        cloud = AwsCloud(AwsSettings(timings=timings, **settings), hooks=hooks, backend=moto, **clock_options)
+        cloud = ScheduledFaultCloud(
+            AwsSettings(timings=timings, **settings), hooks=hooks, backend=moto, **clock_options
+        )
         loop.run(cloud.start())
         labs.append(AwsLab(cloud, loop.run))
         return labs[-1]

@@ -23,6 +23,7 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.systems.omni.joining import _list_valid_tokens
 from support import clock
+from support.omni_templates import diff_template
 
 TEMPLATE = """
 kind: Cluster
@@ -122,7 +123,7 @@ class OmniSite:
         await call(
             clusters.sync,
             self.client,
-            await call(clusters.diff_template, self.client, self.template),
+            await call(diff_template, self.client, self.template),
             wait_for_cleanup,
         )
         await until(lambda: self.master.ready and self.worker.ready, "both are ready")

@@ -141,36 +141,6 @@ def test_raw_watch_gets_410_for_expired_revision(servers: ApiServerGroup, api: K
 
 
 @pytest.mark.long
-def test_official_client_receives_bookmarks(servers: ApiServerGroup) -> None:
-    from kubernetes import client, config, watch
-
-    configuration = client.Configuration()
-    config.load_kube_config_from_dict(servers.kubeconfig(), client_configuration=configuration)
-    with client.ApiClient(configuration) as official:
-        core = client.CoreV1Api(official)
-        core.create_namespaced_config_map("default", {"metadata": {"name": "official"}, "data": {"a": "b"}})
-        event_types = []
-        stream = watch.Watch().stream(
-            core.list_namespaced_config_map,
-            "default",
-            timeout_seconds=int(WAIT_TIMEOUT_S),
-            allow_watch_bookmarks=True,
-        )
-        for event in stream:
-            event_types.append(event["type"])
-            if "BOOKMARK" in event_types:
-                break
-        assert event_types[0] == "ADDED" and event_types[-1] == "BOOKMARK"
-
-
-def test_official_client_shares_credentials(api: KubernetesApi) -> None:
-    from kubernetes.client import CoreV1Api
-
-    api.apply(manifests.make_config_map("official", a="b"))
-    config_map = CoreV1Api(api.official()).read_namespaced_config_map("official", "default")
-    assert config_map.data == {"a": "b"}
-
-
 def test_storage_without_quorum_is_a_500_and_not_ready(servers: ApiServerGroup, api: KubernetesApi) -> None:
     assert api.ready()
     assert servers.servers[0].port and api.ready("127.0.0.1")

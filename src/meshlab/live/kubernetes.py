@@ -7,7 +7,7 @@ delay of seconds before the next endpoint is tried.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote
 
 from meshlab.base.errors import LiveError
@@ -22,9 +22,6 @@ from meshlab.live.kubernetes_transport import (
     error_text,
 )
 from meshlab.live.secret import Secret
-
-if TYPE_CHECKING:
-    from kubernetes.client import ApiClient
 
 __all__ = [
     "KubernetesApi",
@@ -311,21 +308,6 @@ class KubernetesApi(KubernetesTransport):
         return self.delete(
             manifest["apiVersion"], manifest["kind"], metadata["name"], metadata.get("namespace", "default")
         )
-
-    # --- interoperability ---
-
-    def official(self) -> ApiClient:
-        """Return an official `ApiClient` for the current server, as in ``CoreV1Api(api.official()).list_node()``.
-
-        It shares this object's connections, in-memory credentials and lifetime.
-        """
-        from kubernetes.client import ApiClient, Configuration
-
-        pool = self._servers[self._current][1]
-        client = ApiClient(Configuration(host=self.server))
-        client.default_headers.update(self._headers)
-        client.rest_client.pool_manager = pool
-        return client
 
     # --- logs ---
 

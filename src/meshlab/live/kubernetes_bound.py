@@ -25,7 +25,6 @@ class BoundKubernetesApi(KubernetesApi):
     """A `KubernetesApi` that borrows the user's client. Closing it leaves that client open."""
 
     def __init__(self, client: Any, timeouts: Timeouts) -> None:
-        self._client = client
         self._pool = _AuthenticatedPool(
             client if isinstance(client, KubeContext) else _BorrowedClient(client)
         )
@@ -64,15 +63,6 @@ class BoundKubernetesApi(KubernetesApi):
             raise OSError(without_userinfo(str(error))) from None
         api_socket: socket.socket = connection.sock
         return api_socket
-
-    def official(self) -> Any:
-        """Return the user's `ApiClient`, or a new one for a kubeconfig context."""
-        if not isinstance(self._client, KubeContext):
-            return self._client
-        client = super().official()
-        client.default_headers.update(self.auth_headers)
-        client.rest_client.pool_manager = self._client.pool
-        return client
 
     def close(self) -> None:
         """Do nothing: the connections belong to the user."""

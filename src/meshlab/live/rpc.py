@@ -1,7 +1,7 @@
 """gRPC stubs and handlers made from the message descriptors, so that services need no generated code of their own."""
 
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 # Read by gRPC when it is first imported: without them each child process that is started prints a line about fork().
@@ -25,15 +25,19 @@ def iter_methods(service: Any) -> Iterator[tuple[Any, str, Any, Any]]:
         )
 
 
+def _get_rpc_type(method: Any) -> str:
+    """Return gRPC's name for the shape of a method, such as ``unary_stream``."""
+    request = "stream" if method.client_streaming else "unary"
+    response = "stream" if method.server_streaming else "unary"
+    return f"{request}_{response}"
+
+
 class Stub:
     """A client stub with one callable attribute per service method, on a sync or asyncio channel."""
 
     def __init__(self, channel: Any, service: Any) -> None:
         for method, path, request_class, response_class in iter_methods(service):
-            rpc_type = ("stream" if method.client_streaming else "unary") + (
-                "_stream" if method.server_streaming else "_unary"
-            )
-            create_callable = getattr(channel, rpc_type)
+            create_callable = getattr(channel, _get_rpc_type(method))
             call = create_callable(
                 path,
                 request_serializer=request_class.SerializeToString,
@@ -45,22 +49,19 @@ class Stub:
         raise AttributeError(f"the gRPC service has no method {name}")
 
 
-def create_handler(service: Any, implementation: object) -> Any:
-    """Create a generic handler that dispatches each RPC to the method of the same name on `implementation`.
+def create_handler(service: Any, functions: Mapping[str, Any]) -> Any:
+    """Create a generic handler that dispatches each RPC to the function of the same name.
 
-    Methods that it lacks are answered with UNIMPLEMENTED by gRPC itself.
+    Methods without one are answered with UNIMPLEMENTED by gRPC itself.
     """
     import grpc
 
     handlers = {}
     for method, _, request_class, response_class in iter_methods(service):
-        function = getattr(implementation, method.name, None)
+        function = functions.get(method.name)
         if function is None:
             continue
-        rpc_type = ("stream" if method.client_streaming else "unary") + (
-            "_stream" if method.server_streaming else "_unary"
-        )
-        create_method_handler = getattr(grpc, f"{rpc_type}_rpc_method_handler")
+        create_method_handler = getattr(grpc, f"{_get_rpc_type(method)}_rpc_method_handler")
         handlers[method.name] = create_method_handler(
             function,
             request_deserializer=request_class.FromString,

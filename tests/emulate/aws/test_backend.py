@@ -10,8 +10,9 @@ import pytest
 
 from fakes.awslab import make_client
 from meshlab.emulate.aws.cloud import AwsCloud
-from meshlab.emulate.aws.settings import INSTANT, AwsSettings
+from meshlab.emulate.aws.settings import AwsSettings
 from meshlab.emulate.processes.processes import ProcessTable, find_orphans
+from support.aws_faults import INSTANT
 
 
 def test_stop_leaves_no_process_or_temporary_file(tmp_path: Path) -> None:

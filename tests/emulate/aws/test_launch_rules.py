@@ -10,7 +10,7 @@ import pytest
 
 from fakes.awslab import IMAGE_ARM, AwsLab, expect_error_code
 from meshlab.emulate.aws.instances import PowerHooks
-from meshlab.emulate.aws.settings import INSTANT
+from support.aws_faults import INSTANT
 
 _INVALID_LAUNCHES: dict[str, tuple[dict[str, Any], str]] = {
     "unknown image": ({"ImageId": "ami-00000000000000000"}, "InvalidAMIID.NotFound"),

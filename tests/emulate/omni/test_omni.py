@@ -38,19 +38,20 @@ from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
 from support.clock import WAIT_TIMEOUT_S
+from support.omni_templates import diff_template
 
 
 def test_template_creates_cluster_from_joined_machines(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with start_omni_site(tmp_path, 41) as env:
             assert len(await call(env.client.machines)) == 2
-            changes = await call(clusters.diff_template, env.client, env.template)
+            changes = await call(diff_template, env.client, env.template)
             assert str(changes[0]) == "create Clusters reference" and len(changes) == 8
             assert [change.kind for change in changes[-2:]] == [types.MACHINE_SET_NODE] * 2, (
                 "patches come before machines"
             )
             await env.bring_up()
-            assert await call(clusters.diff_template, env.client, env.template) == []
+            assert await call(diff_template, env.client, env.template) == []
             config = env.worker.config
             assert config is not None
             assert config.get_value("machine.nodeLabels") == {"topology.kubernetes.io/zone": "dc-1"}
@@ -203,7 +204,7 @@ def test_bad_credentials_and_resources_are_rejected(tmp_path: Path) -> None:
                 ("kind: KubeSpanConfig, enabled: true", "cluster: {id: mine}", "overriding"),
             ):
                 bad = env.template.replace(right, wrong).replace("apiVersion: v1alpha1, cluster", "cluster")
-                changes = await call(clusters.diff_template, env.client, bad)
+                changes = await call(diff_template, env.client, bad)
                 with pytest.raises(OmniError, match=message) as rejected:
                     await call(clusters.sync, env.client, changes, wait_for_cleanup)
                 assert rejected.value.code == "INVALID_ARGUMENT"

@@ -23,6 +23,7 @@ from meshlab.provision.systems.omni import rendering
 from meshlab.provision.systems.omni.clusters import SyncOmniCluster
 from support import needs
 from support.clock import WAIT_TIMEOUT_S
+from support.omni_templates import diff_template
 
 OMNICTL = needs.find_program("omnictl")
 pytestmark = [pytest.mark.vendor, pytest.mark.skipif(not OMNICTL, reason=needs.format_skip_reason("omnictl"))]
@@ -64,7 +65,7 @@ def test_omnictl_creates_inspects_and_deletes_cluster(tmp_path: Path) -> None:
             await omnictl.template("validate")
             assert "+++ Clusters.omni.sidero.dev(default/reference)" in await omnictl.template("diff")
             await omnictl.template("sync")
-            assert await call(clusters.diff_template, env.client, env.template) == []
+            assert await call(diff_template, env.client, env.template) == []
             assert "Ready (2/2)" in await omnictl.template("status", "--wait", f"{WAIT_TIMEOUT_S:.0f}s")
             exported = await omnictl.run("cluster", "template", "export", "-c", "reference")
             assert [resource.id for resource in template.read(exported)] == [
@@ -92,7 +93,7 @@ def test_omnictl_diff_is_empty_after_meshlab_sync(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with start_omni_site(tmp_path, 46) as env:
             omnictl = Omnictl(env, tmp_path)
-            changes = await call(clusters.diff_template, env.client, env.template)
+            changes = await call(diff_template, env.client, env.template)
             await call(clusters.sync, env.client, changes, wait_for_cleanup)
             assert await omnictl.template("diff") == ""
 
@@ -125,12 +126,12 @@ def test_clients_agree_on_optional_template_features(by: str, tmp_path: Path) ->
                 await call(
                     clusters.sync,
                     env.client,
-                    await call(clusters.diff_template, env.client, text, extra),
+                    await call(diff_template, env.client, text, extra),
                     wait_for_cleanup,
                 )
             await until(lambda: env.worker.ready and env.master.ready, "both run")
             assert await omnictl.template("diff") == ""
-            assert await call(clusters.diff_template, env.client, text, extra) == []
+            assert await call(diff_template, env.client, text, extra) == []
 
     asyncio.run(scenario())
 

@@ -31,6 +31,7 @@ from meshlab.live._generated import common_pb2, machine_pb2
 from meshlab.live.talos.errors import TalosError
 from support.addresses import network
 from support.clock import WAIT_TIMEOUT_S
+from support.talos_calls import read_log_text
 
 NETWORK = network(2)
 WAIT = WAIT_TIMEOUT_S
@@ -83,7 +84,7 @@ async def bootstrap_cluster(site: TalosTestSite) -> None:
         "apid",
     )
     with pytest.raises(TalosError, match="not registered"):  # its process has not run yet
-        await call(site.client(11).logs, "etcd")
+        await call(read_log_text, site.client(11), "etcd")
     await call(site.client(11).bootstrap)
     await control_plane.wait_for("running", WAIT_TIMEOUT_S)
 
@@ -95,16 +96,16 @@ def test_etcd_log_supports_tail_and_follow(tmp_path: Path) -> None:
             client = site.client(11)
             control_plane = site.site.machines["master-1"]
             written = (control_plane.directory / "etcd.log").read_text()
-            entries = [json.loads(line) for line in (await call(client.logs, "etcd")).splitlines()]
+            entries = [json.loads(line) for line in (await call(read_log_text, client, "etcd")).splitlines()]
             assert entries[: written.count("\n")] == [json.loads(line) for line in written.splitlines()]
             assert any("became leader at term" in entry["msg"] for entry in entries)
-            last = (await call(client.logs, "etcd", tail=3)).splitlines()
+            last = (await call(read_log_text, client, "etcd", tail=3)).splitlines()
             assert len(last) == 3
             assert all(json.loads(line)["msg"] for line in last)
-            assert await call(client.logs, "etcd", tail=0) == ""
+            assert await call(read_log_text, client, "etcd", tail=0) == ""
             assert "Health check successful" not in written  # a Talos service message, not etcd output
             # apid has no real process, so its log holds service events.
-            assert "Running" in await call(client.logs, "apid")
+            assert "Running" in await call(read_log_text, client, "apid")
             await assert_log_follows(site)
 
     asyncio.run(scenario())
@@ -192,7 +193,7 @@ def test_cluster_hooks_store_etcd_log_on_machine_disk(tmp_path: Path) -> None:
         ):
             await bootstrap_cluster(site)
             machine = site.site.machines["master-1"]
-            lines = (await call(site.client(11).logs, "etcd")).splitlines()
+            lines = (await call(read_log_text, site.client(11), "etcd")).splitlines()
             assert any("became leader at term 2" in json.loads(line)["msg"] for line in lines)
             path = hooks.get_etcd_log_path(machine)
             # A wiped or replaced machine must not serve the old log.

@@ -22,6 +22,7 @@ from meshlab.live.talos.talosconfig import Talosconfig
 from support import clock
 from support.addresses import network, to_loopback_prefix
 from support.clock import WAIT_TIMEOUT_S
+from support.talos_calls import check_health, list_disks
 
 
 @pytest.fixture(scope="module")
@@ -38,7 +39,7 @@ def test_bare_metal_installs_from_maintenance_mode(tmp_path: Path, bundle: Secre
             await worker.wait_for("maintenance", WAIT_TIMEOUT_S)
             insecure = site.insecure(21)
             assert (await call(insecure.version)).version.tag == "v1.13.9"
-            assert (await call(insecure.disks))[1].device_name == "/dev/nvme0n1"
+            assert (await call(list_disks, insecure))[1].device_name == "/dev/nvme0n1"
             first_boot = worker.boot_id
             await call(insecure.apply_configuration, site.config("worker-1", "worker"))
             await worker.wait_for("running", WAIT_TIMEOUT_S)
@@ -161,7 +162,7 @@ def test_control_planes_join_as_learners_and_are_promoted(tmp_path: Path, bundle
             assert sorted(m.peer_urls[0] for m in members) == [
                 f"https://{network(1)}.5.{n}:2380" for n in (11, 12, 13)
             ]
-            lines = await call(lambda: list(client.health_check(wait_s=int(WAIT_TIMEOUT_S))))
+            lines = await call(lambda: list(check_health(client, wait_s=int(WAIT_TIMEOUT_S))))
             assert lines[-1] == "waiting for all nodes to finish boot sequence: OK"
 
             def agree_on_leader() -> bool:

@@ -34,6 +34,7 @@ from meshlab.live.talos.resources import ACTIVE_CONFIG, MACHINE_CONFIG, PERSISTE
 from meshlab.live.talos.settings import UserVolume
 from meshlab.live.talos.talosconfig import Talosconfig
 from support.clock import WAIT_TIMEOUT_S
+from support.talos_calls import list_disks, shut_down
 
 pb: Any = machine_pb2
 EPHEMERAL_CAP = {
@@ -142,7 +143,7 @@ def test_talos_1_12_maintenance_api_is_restricted(tmp_path: Path) -> None:
                 with pytest.raises(TalosError) as caught:
                     await call(method)
                 assert caught.value.code == "UNIMPLEMENTED"
-            assert [disk.device_name for disk in await call(site.insecure(21).disks)] == [
+            assert [disk.device_name for disk in await call(list_disks, site.insecure(21))] == [
                 "/dev/loop0",
                 "/dev/nvme0n1",
             ]
@@ -203,7 +204,7 @@ def test_shutdown_and_reset_emit_stop_event(tmp_path: Path, method: str) -> None
             events = client.events(tail=0, timeout_s=WAIT_TIMEOUT_S)
             await read_next(events)
             with hold_shutdown(machine):
-                actor = await call(getattr(client, method))
+                actor = await (call(shut_down, client) if method == "shutdown" else call(client.reset))
                 while (event := await read_next(events)).kind != "TaskEvent":
                     pass
             assert (event.payload.task, event.actor_id) == ("stopAllServices", actor)

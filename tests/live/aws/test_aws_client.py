@@ -137,7 +137,7 @@ def test_create_and_destroy_leave_no_resources(make_lab: Callable[..., AwsLab]) 
     keys.schedule_key_deletion(aws, key.id, days=7, approved_key=key.id)
     left = sweep.find_leftovers(aws, ("meshlab/cluster", "ref"), vpcs=[vpc.id], roles=["ref-cp"])
     assert not left, left
-    assert left.pending_keys == (key.arn,)
+    assert keys.find_key(aws, key.id).state == "PendingDeletion"
     assert lab.cloud.instances.hook_errors == []
 
 
@@ -163,7 +163,12 @@ def test_retry_with_token_creates_one_resource(lab: AwsLab) -> None:
     network.create_route_table(aws, vpc.id, TAGS, token="table")
     lab.cloud.faults.lose_reply("RunInstances")
     spec = compute.LaunchSpec(compute.find_talos_image(aws, "v1.13.9").id, "m6i.large", (group,))
-    launch = {"spec": spec, "subnet": subnet.id, "private_ip": "10.20.1.11", "tags": TAGS}
+    launch = {
+        "template": compute.create_launch_template(aws, "cp", spec, TAGS, token="template").id,
+        "subnet": subnet.id,
+        "private_ip": "10.20.1.11",
+        "tags": TAGS,
+    }
     launched = compute.run_instance(aws, token="cp-1", **launch)
     by_token = lab.ec2.describe_instances(Filters=[{"Name": "client-token", "Values": ["cp-1"]}])
     assert by_token["Reservations"][0]["Instances"][0]["InstanceId"] == launched.id
@@ -313,7 +318,7 @@ def test_user_data_is_a_secret_and_never_in_an_error(lab: AwsLab) -> None:
     spec = compute.LaunchSpec(compute.find_talos_image(aws, "v1.13.9").id, "m6i.large", (group,))
     secret = Secret(b"canary-5f1", name="machine config")
     launch = {
-        "spec": spec,
+        "template": compute.create_launch_template(aws, "cp", spec, TAGS, token="template").id,
         "subnet": subnet.id,
         "private_ip": "10.20.1.11",
         "tags": TAGS,

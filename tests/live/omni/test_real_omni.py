@@ -30,6 +30,7 @@ from meshlab.provision.systems.omni.clusters import SyncOmniCluster
 from meshlab.provision.systems.omni.rendering import render_template
 from support import needs
 from support.clock import until
+from support.omni_templates import diff_template
 
 ENDPOINT = os.environ.get("MESHLAB_OMNI", "")
 MACHINES = [uuid for uuid in os.environ.get("MESHLAB_OMNI_MACHINES", "").split(",") if uuid]
@@ -92,12 +93,10 @@ def test_empty_cluster_lifecycle(account: Account) -> None:
     client = account.client
     talos, kubernetes = account.versions()
     text = EMPTY.format(name=account.cluster, talos=talos, kubernetes=kubernetes)
-    clusters.sync(client, clusters.diff_template(client, text), wait_for_teardown)
-    assert clusters.diff_template(client, text) == []
+    clusters.sync(client, diff_template(client, text), wait_for_teardown)
+    assert diff_template(client, text) == []
     with pytest.raises(OmniError) as refused:
-        clusters.sync(
-            client, clusters.diff_template(client, text.replace(kubernetes, "v1.20.0")), wait_for_teardown
-        )
+        clusters.sync(client, diff_template(client, text.replace(kubernetes, "v1.20.0")), wait_for_teardown)
     assert refused.value.code == "INVALID_ARGUMENT"
     talosconfig = Talosconfig.from_yaml(client.talosconfig(account.cluster))
     assert (
@@ -139,9 +138,7 @@ def test_plan_template_creates_ready_cluster(account: Account, tmp_path: Path) -
     nodes["worker-1"] = replace(nodes["worker-1"], install_disk=disk)
     template = replace(template, cluster=replace(template.cluster, name=account.cluster), nodes=nodes)
 
-    clusters.sync(
-        client, clusters.diff_template(client, render_template(template, machines)), wait_for_teardown
-    )
+    clusters.sync(client, diff_template(client, render_template(template, machines)), wait_for_teardown)
 
     def running() -> bool:
         status = client.find(types.CLUSTER_STATUS, account.cluster)

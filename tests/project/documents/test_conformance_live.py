@@ -33,7 +33,7 @@ def test_each_call_to_talos_has_a_row() -> None:
     """An RPC name is a capitalized string literal in the first or second argument of a call helper."""
     calls = set(
         re.findall(
-            r'(?:_call_machine|_read_bytes|_stream_bytes|_call|_stream|send_stream)\((?:[\w.]+, )?"([A-Z]\w+)"',
+            r'(?:_call_machine|_stream_bytes|_call|_stream|send_stream)\((?:[\w.]+, )?"([A-Z]\w+)"',
             TALOS_CLIENT,
         )
     )

@@ -51,6 +51,7 @@ from meshlab.provision.systems.vault.keys import INIT_REPLY, get_current_keys
 from meshlab.provision.systems.vault.verification import check_kubernetes_login
 from support.clock import WAIT_TIMEOUT_S, until
 from support.e2e_cluster import kill_runner_at, load_isolated_reference, start
+from support.talos_calls import check_health
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
 
@@ -77,7 +78,7 @@ def initialise_and_discard_keys(embedded: Target, cluster: str) -> None:
 
         def try_initialise() -> bool:
             with suppress(VaultError):  # API faults affect these calls too
-                if client.initialized():
+                if client.read("sys/init")["initialized"]:
                     return True
                 client.initialize(lambda reply: None)
             return False
@@ -231,10 +232,10 @@ def test_talos_health_check_detects_cordoned_node(topology: Topology, embedded: 
         open_context(embedded, topology.name) as context,
         context.connections.talos(topology.control_plane[0].address) as client,
     ):
-        lines = list(client.health_check(wait_s=int(WAIT_TIMEOUT_S)))
+        lines = list(check_health(client, wait_s=int(WAIT_TIMEOUT_S)))
         assert lines[-1] == "waiting for all k8s nodes to report schedulable: OK"
         retry_call(lambda: context.connections.kubernetes.cordon("worker-1"))
-        checks = client.health_check(wait_s=int(WAIT_TIMEOUT_S))
+        checks = check_health(client, wait_s=int(WAIT_TIMEOUT_S))
         assert any(line.endswith("some nodes are not schedulable: [worker-1]") for line in checks)
         retry_call(lambda: context.connections.kubernetes.cordon("worker-1", on=False))
 

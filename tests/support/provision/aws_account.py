@@ -14,9 +14,8 @@ import pytest
 
 from fakes.awslab import BackgroundLoop
 from meshlab.base.single_flight import SingleFlightCache
-from meshlab.emulate.aws.cloud import AwsCloud
 from meshlab.emulate.aws.moto.backend import MotoBackend
-from meshlab.emulate.aws.settings import INSTANT, AwsSettings
+from meshlab.emulate.aws.settings import AwsSettings
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.aws.sweep import find_by_tag
 from meshlab.live.target import Target, TargetTimeouts
@@ -36,6 +35,7 @@ from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.aws.calls import CLUSTER_TAG
 from meshlab.provision.systems.aws.steps import add_aws_removal_steps, add_aws_steps, add_leftover_check
 from meshlab.provision.systems.context import OperationContext
+from support.aws_faults import INSTANT, ScheduledFaultCloud
 from support.clock import WAIT_TIMEOUT_S, until
 
 
@@ -43,7 +43,7 @@ from support.clock import WAIT_TIMEOUT_S, until
 class EmulatedAccount:
     """An emulated account, and a target that points at it."""
 
-    cloud: AwsCloud
+    cloud: ScheduledFaultCloud
     target: Target
 
     def plan(
@@ -152,7 +152,9 @@ def open_account(
     """Start an empty account whose target waits only a little longer than its reads lag."""
     loop.run(moto.reset())
     ids = {"us-east-1a": "use1-az1", "us-east-1b": "use1-az2", "us-east-1c": "use1-az6"}
-    cloud = AwsCloud(AwsSettings(zone_ids=ids, **settings), backend=moto, state_dir=folder, clock=clock)
+    cloud = ScheduledFaultCloud(
+        AwsSettings(zone_ids=ids, **settings), backend=moto, state_dir=folder, clock=clock
+    )
     loop.run(cloud.start())
     (folder / "state").mkdir()
     cloud.credentials.save(folder / "state")

@@ -15,9 +15,8 @@ import meshlab
 from fakes import oci_registry, talos_site
 from fakes.awslab import BackgroundLoop
 from meshlab.commands.cli import app
-from meshlab.emulate.aws.cloud import AwsCloud
 from meshlab.emulate.aws.moto.backend import MotoBackend
-from meshlab.emulate.aws.settings import INSTANT, AwsSettings
+from meshlab.emulate.aws.settings import AwsSettings
 from meshlab.emulate.omni import service
 from meshlab.emulate.omni.joining import join
 from meshlab.emulate.talos.api.server import TalosApi
@@ -29,6 +28,7 @@ from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.target import Target, TargetTimeouts
 from meshlab.provision.doctor import machines
 from meshlab.provision.run.attach import list_open_runs
+from support.aws_faults import INSTANT, ScheduledFaultCloud
 from support.clock import WAIT_TIMEOUT_S, until
 
 SYSTEM_DISK = DiskSpec("sda", 480 * 10**9, "sata", "Boot <b>SSD</b>", serial="S4X9")
@@ -120,7 +120,7 @@ class DoctorLab:
     def _start_aws(self, settings: dict[str, Any]) -> None:
         self.loop.run(self._moto().reset())
         settings = {"timings": INSTANT, "zone_ids": {"us-east-1a": "use1-az1"}, **settings}
-        self.cloud = AwsCloud(AwsSettings(**settings), backend=self._moto())
+        self.cloud = ScheduledFaultCloud(AwsSettings(**settings), backend=self._moto())
         self.loop.run(self.cloud.start())
         self._stack.callback(lambda: self.loop.run(self.cloud.stop()))
         self.cloud.credentials.save(self.folder)

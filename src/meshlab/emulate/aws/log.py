@@ -176,17 +176,9 @@ def _matches_attribute(entry: RequestLogEntry, row: Mapping[str, Any], key: str,
         return value in entry.resources
     if key == "ResourceType":
         return any(r["ResourceType"] == value for r in row["Resources"])
-    fields_by_attribute = {
-        "EventId": "EventId",
-        "EventName": "EventName",
-        "ReadOnly": "ReadOnly",
-        "Username": "Username",
-        "EventSource": "EventSource",
-        "AccessKeyId": "AccessKeyId",
-    }
-    if key not in fields_by_attribute:
+    if key not in ("EventId", "EventName", "ReadOnly", "Username", "EventSource", "AccessKeyId"):
         raise AwsFault("InvalidLookupAttributesException", f"Unknown lookup attribute {key}.")
-    return bool(row[fields_by_attribute[key]] == value)
+    return bool(row[key] == value)
 
 
 _RESOURCE_TYPES = {

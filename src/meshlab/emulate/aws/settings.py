@@ -43,10 +43,6 @@ class AwsTimings:
     role_lag_s: float = 3.0
 
 
-INSTANT = AwsTimings(0.0, 0.0, 0.0, 0.0, (0.0, 0.0), 0.0, 0.0, 0.0)
-"""Zero delays, for tests that do not depend on timing."""
-
-
 @dataclass(frozen=True)
 class AwsSettings:
     """The account's configuration and quotas.

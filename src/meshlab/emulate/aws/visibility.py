@@ -10,11 +10,12 @@ immediately visible to all subsequent commands". The IAM and KMS guides document
 import json
 import random
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
 from meshlab.emulate.aws.wire import AwsFault, AwsRequest
+from meshlab.live.aws.session import iter_strings
 
 _RESOURCE_ID_PATTERN = re.compile(r"^([a-z]+(?:-assoc)?)-[0-9a-f]{8,17}$")
 
@@ -88,18 +89,6 @@ _RESOURCE_TYPES = (
         "autoscaling", ("CreateAutoScalingGroup",), ("AutoScalingGroupName",), "ValidationError"
     ),
 )
-
-
-def iter_strings(value: Any) -> Iterator[str]:
-    """Every string inside a nested value."""
-    if isinstance(value, str):
-        yield value
-    elif isinstance(value, dict):
-        for child in value.values():
-            yield from iter_strings(child)
-    elif isinstance(value, list):
-        for child in value:
-            yield from iter_strings(child)
 
 
 def extract_resource_ids(value: Any) -> list[str]:

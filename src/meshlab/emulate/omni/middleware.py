@@ -21,21 +21,17 @@ class OmniServiceHandler(Protocol):
     """Whether calls must be signed."""
 
 
-class _Methods:
-    """Holds the wrapped methods of one service."""
-
-
 def wrap_service(
     authenticate: Authenticator,
     sample_fault: FaultSampler,
     service: Any,
     *implementations: OmniServiceHandler,
-) -> Any:
-    """Combine the implementations of a service into one object with wrapped methods.
+) -> dict[str, Any]:
+    """Return the wrapped methods of a service's implementations, by name.
 
     Faults are injected only into signed calls, so machine provisioning is unaffected.
     """
-    wrapped = _Methods()
+    wrapped = {}
     for method, path, _, _ in rpc.iter_methods(service):
         wrap = _wrap_stream if method.server_streaming else _wrap_unary
         for implementation in implementations:
@@ -45,7 +41,7 @@ def wrap_service(
                     if implementation.signed
                     else (_allow_anonymous, lambda: None)
                 )
-                setattr(wrapped, method.name, wrap(*guards, path, handler))
+                wrapped[method.name] = wrap(*guards, path, handler)
     return wrapped
 
 

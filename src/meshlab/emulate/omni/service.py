@@ -136,11 +136,14 @@ class Omni:
         )
         services = (
             (
-                _get_descriptor(cosi_resource_pb2, "State"),
+                cosi_resource_pb2.DESCRIPTOR.services_by_name["State"],
                 StateService(self.store, talos_proxy, self.log, self.accounts.roles),
             ),
-            (_get_descriptor(omni_management_pb2, "ManagementService"), management, self.accounts),
-            (_get_descriptor(siderolink_pb2, "ProvisionService"), ProvisionService(self.site, self.machines)),
+            (omni_management_pb2.DESCRIPTOR.services_by_name["ManagementService"], management, self.accounts),
+            (
+                siderolink_pb2.DESCRIPTOR.services_by_name["ProvisionService"],
+                ProvisionService(self.site, self.machines),
+            ),
             *talos_proxy.build_services(),
         )
         handlers = [
@@ -217,10 +220,6 @@ class Omni:
             self.accounts.roles[identity], path, request, get_metadata(context), read_release(self.store)
         )
         return identity
-
-
-def _get_descriptor(module: Any, name: str) -> Any:
-    return module.DESCRIPTOR.services_by_name[name]
 
 
 def _render_omni_yaml(kind: Any, spec: Any) -> str:

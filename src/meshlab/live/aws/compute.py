@@ -228,8 +228,7 @@ def run_instance(
     aws: AwsSession,
     *,
     token: str,
-    template: str | None = None,
-    spec: LaunchSpec | None = None,
+    template: str,
     subnet: str,
     private_ip: str,
     tags: Mapping[str, str],
@@ -238,7 +237,7 @@ def run_instance(
     kms_key: str | None = None,
     overrides: Mapping[str, Any] | None = None,
 ) -> Instance:
-    """Launch an instance from a template's default version or from a spec. The token makes this idempotent.
+    """Launch an instance from a template's default version. The token makes this idempotent.
 
     The instance, its volumes and its network interfaces are tagged. User data that is a machine config contains
     the cluster's private keys. Without user data, the machine stays in maintenance mode, to be configured over
@@ -250,13 +249,9 @@ def run_instance(
     AwsError
         TOKEN_SPENT when the token was used with other parameters, or its instance has been terminated.
     ValueError
-        Neither or both of template and spec are given, or the user data is larger than 16 KiB.
+        The user data is larger than 16 KiB.
     """
-    if (template is None) == (spec is None):
-        raise ValueError("launching an EC2 instance needs either a launch template or a launch spec")
-    params: dict[str, Any] = (
-        dict(spec.to_template_data()) if spec else {"LaunchTemplate": {"LaunchTemplateId": template}}
-    )
+    params: dict[str, Any] = {"LaunchTemplate": {"LaunchTemplateId": template}}
     params |= overrides or {}
     if volume is not None:
         params["BlockDeviceMappings"] = _build_device_mappings(volume, kms_key=kms_key)

@@ -490,20 +490,21 @@ def _require_token(client: Any, operation: str, params: dict[str, Any]) -> None:
         )
 
 
-def _iter_strings(value: Any) -> Iterator[str]:
+def iter_strings(value: Any) -> Iterator[str]:
+    """Yield every string inside a nested value."""
     if isinstance(value, str):
         yield value
     elif isinstance(value, dict):
         for inner in value.values():
-            yield from _iter_strings(inner)
+            yield from iter_strings(inner)
     elif isinstance(value, (list, tuple)):
         for inner in value:
-            yield from _iter_strings(inner)
+            yield from iter_strings(inner)
 
 
 def _iter_resource_names(params: dict[str, Any]) -> Iterator[str]:
     for key, value in params.items():
-        yield from [f"{key}={value}"] if key in _SHARED_NAME_PARAMETERS else _iter_strings(value)
+        yield from [f"{key}={value}"] if key in _SHARED_NAME_PARAMETERS else iter_strings(value)
 
 
 def _get_created_names(operation: str, params: dict[str, Any], response: dict[str, Any]) -> list[str]:
@@ -515,7 +516,7 @@ def _get_created_names(operation: str, params: dict[str, Any], response: dict[st
     if operation == "create_hosted_zone":
         return [response["HostedZone"]["Id"].rpartition("/")[2]]
     return (
-        [text for text in _iter_strings(response) if _EC2_ID_PATTERN.match(text)]
+        [text for text in iter_strings(response) if _EC2_ID_PATTERN.match(text)]
         if operation.startswith(_CREATE_PREFIXES)
         else []
     )

@@ -70,34 +70,27 @@ def find_by(aws: AwsSession, kind: str, **filters: str) -> list[Any]:
 
 def read(aws: AwsSession, kind: str, object_id: str) -> Any:
     """Return a resource by ID, or None if it is missing or not yet visible."""
-    id_filter = {
-        "vpc": "vpc_id",
-        "subnet": "subnet_id",
-        "internet-gateway": "internet_gateway_id",
-        "route-table": "route_table_id",
-        "security-group": "group_id",
-        "elastic-ip": "allocation_id",
-        "volume": "volume_id",
-        "network-interface": "network_interface_id",
-        "instance": "instance_id",
-    }
     if kind == "launch-template":
         rows = [t for t in find_by(aws, kind) if t.id == object_id]
     else:
-        rows = find_by(aws, kind, **{id_filter[kind]: object_id})
+        rows = _describe(aws, kind, [{"Name": _get_id_filter(kind), "Values": [object_id]}])
     return rows[0] if rows else None
 
 
-_KIND_AND_FILTER_BY_ID_PREFIX = {
-    "vpc": ("vpc", "vpc-id"),
-    "subnet": ("subnet", "subnet-id"),
-    "igw": ("internet-gateway", "internet-gateway-id"),
-    "rtb": ("route-table", "route-table-id"),
-    "sg": ("security-group", "group-id"),
-    "eipalloc": ("elastic-ip", "allocation-id"),
-    "i": ("instance", "instance-id"),
+def _get_id_filter(kind: str) -> str:
+    """Return the name of the EC2 filter that selects a kind of resource by ID."""
+    return {"security-group": "group-id", "elastic-ip": "allocation-id"}.get(kind, f"{kind}-id")
+
+
+_KIND_BY_ID_PREFIX = {
+    "vpc": "vpc",
+    "subnet": "subnet",
+    "igw": "internet-gateway",
+    "rtb": "route-table",
+    "sg": "security-group",
+    "eipalloc": "elastic-ip",
+    "i": "instance",
 }
-"""The resource kind and filter name for each ID prefix."""
 MAX_FILTER_VALUES = 200
 """EC2's limit per request."""
 
@@ -108,10 +101,11 @@ def find_existing_ids(aws: AwsSession, ids: Iterable[str]) -> list[str]:
     for resource_id in sorted(ids):
         ids_by_prefix.setdefault(resource_id.rpartition("-")[0], []).append(resource_id)
     existing_ids: list[str] = []
-    for prefix, (kind, filter_name) in _KIND_AND_FILTER_BY_ID_PREFIX.items():
+    for prefix, kind in _KIND_BY_ID_PREFIX.items():
         candidates = ids_by_prefix.get(prefix, [])
         for start in range(0, len(candidates), MAX_FILTER_VALUES):
-            filters = [{"Name": filter_name, "Values": candidates[start : start + MAX_FILTER_VALUES]}]
+            batch = candidates[start : start + MAX_FILTER_VALUES]
+            filters = [{"Name": _get_id_filter(kind), "Values": batch}]
             existing_ids += [resource.id for resource in _describe(aws, kind, filters)]
     return existing_ids
 
@@ -131,16 +125,12 @@ def _describe(aws: AwsSession, kind: str, filters: list[dict[str, Any]]) -> list
 
 @dataclass(frozen=True)
 class Leftovers:
-    """The resources that remain after a destroy. False if there are none.
-
-    `pending_keys` are KMS keys scheduled for deletion. They are reported but do not count as leftovers.
-    """
+    """The resources that remain after a destroy, except KMS keys that are pending deletion. False if there are none."""
 
     resources: tuple[str, ...]
     """The ARNs of the resources that still have the cluster's tag."""
     interfaces: tuple[str, ...]
     roles: tuple[str, ...] = ()
-    pending_keys: tuple[str, ...] = ()
 
     def __bool__(self) -> bool:
         return bool(self.resources or self.interfaces or self.roles)
@@ -172,17 +162,13 @@ def find_leftovers(
     kinds = {arn.split(":", 5)[5].partition("/")[0] for arn in arns if ":ec2:" in arn} & set(_DESCRIBE_CALLS)
     existing_ids = {kind: _find_ids_by_tag(aws, kind, {name: value}) for kind in sorted(kinds)}
     resources = []
-    pending_keys = []
     for arn in arns:
         kind, _, object_id = arn.split(":", 5)[5].partition("/")
         if ":ec2:" in arn and object_id not in existing_ids.get(kind, {object_id}):
             continue
         if ":kms:" in arn:
             kms_key = keys.find_key(aws, object_id)
-            if kms_key is None:
-                continue
-            if kms_key.state == "PendingDeletion":
-                pending_keys.append(arn)
+            if kms_key is None or kms_key.state == "PendingDeletion":
                 continue
         resources.append(arn)
     interfaces = [
@@ -191,6 +177,4 @@ def find_leftovers(
     remaining_roles = [
         r for r in roles if keys.role_exists(aws, r) or keys.list_profile_roles(aws, r) is not None
     ]
-    return Leftovers(
-        tuple(resources), tuple(sorted(interfaces)), tuple(sorted(remaining_roles)), tuple(pending_keys)
-    )
+    return Leftovers(tuple(resources), tuple(sorted(interfaces)), tuple(sorted(remaining_roles)))

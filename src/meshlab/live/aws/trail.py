@@ -6,9 +6,8 @@ from datetime import datetime
 from typing import Any
 
 from meshlab.live.aws.session import AwsSession
+from meshlab.live.aws.sweep import MAX_FILTER_VALUES
 
-MAX_FILTER_VALUES = 200
-"""The limit per filter (EC2 API reference, `Filter`)."""
 _GLOBAL_SOURCES = ("iam.amazonaws.com", "route53.amazonaws.com")
 _FINISHED_STATUSES = ("Successful", "Failed", "Cancelled")
 

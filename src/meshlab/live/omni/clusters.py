@@ -49,19 +49,6 @@ class TemplateChange:
         return f"{self.verb} {self.kind.plural} {self.id}"
 
 
-def diff_template(
-    client: OmniClient, text: str, extra_resources: Sequence[template.DesiredResource] = ()
-) -> list[TemplateChange]:
-    """Return the ordered changes that make a cluster match its template and `extra_resources`.
-
-    Raises
-    ------
-    meshlab.live.omni.template.TemplateError
-        The template is not valid.
-    """
-    return diff_resources(client, [*template.read(text), *extra_resources])
-
-
 def diff_resources(
     client: OmniClient,
     resources: Sequence[template.DesiredResource],
@@ -146,7 +133,7 @@ def _is_equivalent_patch(desired: template.DesiredResource, existing: Resource) 
 
 
 def sync(client: OmniClient, changes: Sequence[TemplateChange], wait: Wait) -> None:
-    """Apply the changes from `diff_template`.
+    """Apply the changes from `diff_resources`.
 
     Raises
     ------

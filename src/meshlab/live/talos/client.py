@@ -38,15 +38,6 @@ class MachineEvent:
     payload: Any
 
 
-@dataclass(frozen=True)
-class ResourceChange:
-    """An event from a resource watch."""
-
-    kind: Literal["created", "updated", "destroyed", "bootstrapped", "errored", "noop"]
-    resource: Resource
-    old: Resource | None = None
-
-
 class TalosClient:
     """A client for one machine. Every method raises `TalosError` if its call fails.
 
@@ -79,14 +70,7 @@ class TalosClient:
         fingerprint: str = "",
         channel: Channel | None = None,
     ) -> None:
-        from meshlab.live._generated import (
-            cluster_pb2,
-            cosi_resource_pb2,
-            lifecycle_pb2,
-            machine_pb2,
-            storage_pb2,
-            time_pb2,
-        )
+        from meshlab.live._generated import cosi_resource_pb2, lifecycle_pb2, machine_pb2, time_pb2
 
         self.node = node
         self._channel = channel or TalosChannel(
@@ -95,8 +79,6 @@ class TalosClient:
         # Generated protobuf modules. `_pb` is the machine API's, and COSI is Talos' resource API.
         self._pb: Any = machine_pb2
         self._cosi: Any = cosi_resource_pb2
-        self._storage: Any = storage_pb2
-        self._cluster: Any = cluster_pb2
         self._lifecycle: Any = lifecycle_pb2
         # gRPC service descriptors.
         self._machine: Any = machine_pb2.DESCRIPTOR.services_by_name["MachineService"]
@@ -170,14 +152,9 @@ class TalosClient:
         """Restart a service. Talos allows this for the kubelet, but not for etcd."""
         self._call_machine("ServiceRestart", self._pb.ServiceRestartRequest(id=service))
 
-    def disks(self) -> list[Any]:
-        """Return a ``storage.Disk`` for each disk."""
-        service = self._storage.DESCRIPTOR.services_by_name["StorageService"]
-        return list(self._unwrap_reply("Disks", self._call(service, "Disks")).disks)
-
     def read(self, path: str, *, timeout_s: float | None = None) -> bytes:
         """Return the content of a file."""
-        return self._read_bytes("Read", self._pb.ReadRequest(path=path), timeout_s=timeout_s)
+        return b"".join(self._stream_bytes("Read", self._pb.ReadRequest(path=path), timeout_s))
 
     def list_directory(self, path: str) -> dict[str, bool]:
         """Return whether each entry of a directory is a directory, by name. A missing directory is empty."""
@@ -213,12 +190,8 @@ class TalosClient:
         """Return the names of the available service and system logs."""
         return sorted(self._call_machine("LogsContainers").ids)
 
-    def logs(self, service: str, *, tail: int = -1) -> str:
-        """Return the last `tail` lines of a service's log, or all for -1."""
-        return b"".join(self.read_log(service, tail=tail)).decode(errors="replace")
-
     def read_log(self, service: str, *, tail: int = -1) -> Iterator[bytes]:
-        """Like `logs`, but stream the log in chunks."""
+        """Stream the last `tail` lines of a service's log in chunks, or all lines for -1."""
         request = self._pb.LogsRequest(namespace="system", id=service, driver="CONTAINERD", tail_lines=tail)
         return self._stream_bytes("Logs", request)
 
@@ -231,9 +204,6 @@ class TalosClient:
         """Stream the raw CRI log of a container from :meth:`pod_containers`."""
         request = self._pb.LogsRequest(namespace="k8s.io", id=id, driver="CRI", tail_lines=-1)
         return self._stream_bytes("Logs", request)
-
-    def _read_bytes(self, method: str, request: Any, *, timeout_s: float | None = None) -> bytes:
-        return b"".join(self._stream_bytes(method, request, timeout_s))
 
     def _stream_bytes(self, method: str, request: Any, timeout_s: float | None = None) -> Iterator[bytes]:
         for item in self._stream(self._machine, method, request, timeout_s):
@@ -296,10 +266,6 @@ class TalosClient:
     def reboot(self, *, mode: Literal["default", "powercycle", "force"] = "default") -> str:
         """Request a reboot and return the actor ID for :meth:`events`."""
         return str(self._call_machine("Reboot", self._pb.RebootRequest(mode=mode.upper())).actor_id)
-
-    def shutdown(self, *, force: bool = False) -> str:
-        """Request a shutdown and return the actor ID."""
-        return str(self._call_machine("Shutdown", self._pb.ShutdownRequest(force=force)).actor_id)
 
     def reset(
         self,
@@ -366,7 +332,7 @@ class TalosClient:
         """Return an admin kubeconfig for the cluster."""
         from google.protobuf.empty_pb2 import Empty
 
-        archive_bytes = self._read_bytes("Kubeconfig", Empty())
+        archive_bytes = b"".join(self._stream_bytes("Kubeconfig", Empty()))
         with tarfile.open(fileobj=io.BytesIO(archive_bytes), mode="r:gz") as archive:
             first_member = archive.next()  # Talos omits the end-of-archive marker, so reading further fails
             file = archive.extractfile(first_member) if first_member is not None else None
@@ -449,24 +415,6 @@ class TalosClient:
         payload = message_class.FromString(item.data.value) if message_class is not None else None
         return MachineEvent(item.id, item.actor_id, kind or "hello", payload)
 
-    def health_check(
-        self, *, control_planes: Sequence[str] = (), workers: Sequence[str] = (), wait_s: float = 60.0
-    ) -> Iterator[str]:
-        """Run Talos' cluster health check and yield its progress messages. Raise if it fails."""
-        from google.protobuf.duration_pb2 import Duration
-
-        info = self._cluster.ClusterInfo(control_plane_nodes=control_planes, worker_nodes=workers)
-        request = self._cluster.HealthCheckRequest(
-            wait_timeout=Duration(seconds=round(wait_s)), cluster_info=info
-        )
-        service = self._cluster.DESCRIPTOR.services_by_name["ClusterService"]
-        # The deadline exceeds `wait_s`, so that Talos can report its own timeout first.
-        for item in self._stream(service, "HealthCheck", request, wait_s + 10.0):
-            error = _extract_proxy_error(item, self.name, "HealthCheck")
-            if error is not None:
-                raise error
-            yield str(item.message)
-
     # --- resources
 
     def get(self, kind: ResourceType | str, id: str, namespace: str | None = None) -> Resource:
@@ -481,33 +429,6 @@ class TalosClient:
         request = self._cosi.ListRequest(namespace=resolved_namespace, type=type_name)
         items = [from_message(item.resource) for item in self._stream(self._state, "List", request, None)]
         return sorted(items, key=lambda resource: resource.id)
-
-    def watch(
-        self,
-        kind: ResourceType | str,
-        id: str | None = None,
-        namespace: str | None = None,
-        *,
-        timeout_s: float = 60.0,
-    ) -> Iterator[ResourceChange]:
-        """Yield the current state and then each change, for one resource or a type.
-
-        When watching a type, a ``bootstrapped`` event follows the initial state.
-        """
-        type_name, resolved_namespace = _resolve_type_and_namespace(kind, namespace)
-        options = None if id is not None else self._cosi.WatchOptions(bootstrap_contents=True)
-        request = self._cosi.WatchRequest(
-            namespace=resolved_namespace, type=type_name, id=id, options=options, api_version=1
-        )
-        for reply in self._stream(self._state, "Watch", request, timeout_s):
-            for event in reply.event:
-                yield _parse_change(self._cosi, event)
-
-
-def _parse_change(cosi: Any, event: Any) -> ResourceChange:
-    kind: Any = cosi.EventType.Name(event.event_type).lower()
-    old = from_message(event.old) if event.HasField("old") else None
-    return ResourceChange(kind, from_message(event.resource), old)
 
 
 def _resolve_type_and_namespace(kind: ResourceType | str, namespace: str | None) -> tuple[str, str]:

@@ -236,11 +236,6 @@ class VaultClient:
             str(data.get("cluster_id", "")),
         )
 
-    def initialized(self) -> bool:
-        """Return whether Vault is initialised."""
-        with self._translate_errors(mutating=False):
-            return bool(self._client.sys.read_init_status()["initialized"])
-
     # -- initialisation
 
     def initialize(

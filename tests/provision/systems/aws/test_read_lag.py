@@ -10,12 +10,12 @@ import pytest
 
 from fakes.awslab import BackgroundLoop
 from meshlab.emulate.aws.moto.backend import MotoBackend
-from meshlab.emulate.aws.settings import INSTANT
 from meshlab.live.aws import keys, parameters
 from meshlab.model import Topology
 from meshlab.provision.run.executor import Executor
 from meshlab.provision.run.stops import StopPoints
 from meshlab.provision.state.records import Outcome
+from support.aws_faults import INSTANT
 from support.clock import WAIT_TIMEOUT_S
 from support.provision.aws_account import open_account
 from support.provision.aws_designs import with_kms_and_egress, with_scaling_groups

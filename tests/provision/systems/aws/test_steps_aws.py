@@ -12,9 +12,8 @@ import pytest
 from fakes.awslab import BackgroundLoop
 from fakes.scripted_faults import ScriptedFaultInjector
 from meshlab.emulate.aws.cloud import AwsCloud
-from meshlab.emulate.aws.faults import AwsFaultInjector
 from meshlab.emulate.aws.moto.backend import MotoBackend
-from meshlab.emulate.aws.settings import INSTANT, AwsSettings
+from meshlab.emulate.aws.settings import AwsSettings
 from meshlab.emulate.network.api_faults import ApiFault, ApiFaultInjector
 from meshlab.live import permission
 from meshlab.live.aws import compute, keys
@@ -45,6 +44,7 @@ from meshlab.provision.systems.aws.network import VpcOperation
 from meshlab.provision.systems.aws.steps import add_leftover_check
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
+from support.aws_faults import INSTANT, ScheduledFaultInjector
 from support.clock import WAIT_TIMEOUT_S, until
 from support.message_values import extract_values
 from support.provision.aws_account import EmulatedAccount, account, instant
@@ -134,9 +134,11 @@ def test_lost_launch_reply_is_not_external_change(account: EmulatedAccount, clus
     assert changes == ["", "", ""]
 
 
-@pytest.mark.parametrize("fault", [AwsFaultInjector.lose_reply, AwsFaultInjector.error_after_commit])
+@pytest.mark.parametrize(
+    "fault", [ScheduledFaultInjector.lose_reply, ScheduledFaultInjector.error_after_commit]
+)
 def test_lost_replies_create_no_duplicates(
-    account: EmulatedAccount, cluster: Topology, fault: Callable[[AwsFaultInjector, str], None]
+    account: EmulatedAccount, cluster: Topology, fault: Callable[[ScheduledFaultInjector, str], None]
 ) -> None:
     expected = {
         "CreateVpc": ("vpc", 1),

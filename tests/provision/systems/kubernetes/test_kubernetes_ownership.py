@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from kubernetes import config
 
 from fakes import pki
 from fakes.ownership_checks import assert_refused, find_name_based_operations, settle
@@ -161,9 +162,10 @@ def test_destroy_spares_services_of_another_cluster(
     def make_target(api: Any, kubeconfig: str) -> Target:
         api.apply(make_core_object("Node", "master-1"))
         api.apply(service)
-        if credentials == "client":
-            return replace(target, clients=Clients(kubernetes=api.official()))
         (tmp_path / "kubeconfig").write_text(kubeconfig)
+        if credentials == "client":
+            client = config.new_client_from_config(str(tmp_path / "kubeconfig"))
+            return replace(target, clients=Clients(kubernetes=client))
         return replace(target, kubeconfig=str(tmp_path / "kubeconfig"))
 
     owned_api = context.connections.kubernetes

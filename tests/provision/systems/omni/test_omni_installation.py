@@ -45,6 +45,7 @@ from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Found
 from meshlab.provision.systems.session import open_context
 from support.clock import until
+from support.omni_templates import diff_template
 
 FINAL_STEPS = ("omni/running", "omni/token-revoked")
 NIGHTLY = (pytest.mark.long, pytest.mark.nightly)
@@ -96,7 +97,7 @@ def sync_unguarded(site: BareMetalSite) -> None:
     machines = {name: site.site.site.machines[name].hardware.uuid for name in HOSTS}
     text = render_template(SyncOmniCluster.from_step(site.plan()["omni/cluster"]).template, machines)
     owner = get_owner_id(site)
-    changes = [add_owner_annotation(change, owner) for change in clusters.diff_template(site.client, text)]
+    changes = [add_owner_annotation(change, owner) for change in diff_template(site.client, text)]
     clusters.sync(site.client, changes, wait_for_cleanup)
 
 
@@ -163,9 +164,7 @@ def test_disk_selection_is_fixed_before_allocation(site: BareMetalSite) -> None:
     text = render_template(
         SyncOmniCluster.from_step(site.plan()["omni/cluster"]).template, {name: name for name in HOSTS}
     )
-    changes = [
-        (item.verb, item.kind) for item in clusters.diff_template(site.client, text) if item.id == "worker-1"
-    ]
+    changes = [(item.verb, item.kind) for item in diff_template(site.client, text) if item.id == "worker-1"]
     assert changes == [("update", types.INSTALL_DISK), ("create", types.MACHINE_SET_NODE)]
 
 

@@ -39,6 +39,7 @@ from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault import omni_upgrade
 from support.message_values import extract_absent_values
+from support.omni_templates import diff_template
 
 SUBNET = 66
 NEWER = {"talos": "v1.13.10", "kubernetes": "v1.36.4"}
@@ -341,7 +342,7 @@ def test_machine_without_extensions_is_reinstalled(
             await call(
                 clusters.sync,
                 site.client,
-                await call(clusters.diff_template, site.client, extended),
+                await call(diff_template, site.client, extended),
                 wait_for_cleanup,
             )
 

@@ -36,6 +36,7 @@ from meshlab.provision.systems.omni.rendering import build_extra_resources, rend
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import open_context
+from support.omni_templates import diff_template
 from support.provision.omni_designs import NO_MACHINES
 
 
@@ -48,7 +49,7 @@ def site(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[BareMetalSi
 def create_foreign_cluster(site: BareMetalSite) -> None:
     clusters.sync(
         site.client,
-        clusters.diff_template(site.client, NO_MACHINES.replace("hybrid", "lab")),
+        diff_template(site.client, NO_MACHINES.replace("hybrid", "lab")),
         wait_for_cleanup,
     )
 
@@ -107,7 +108,7 @@ def test_ownership_is_checked_per_template_resource(site: BareMetalSite) -> None
     uuids = {name: site.boot(name).hardware.uuid for name in HOSTS}
     plan = site.plan_installation()
     template = SyncOmniCluster.from_step(plan["omni/cluster"]).template
-    changes = clusters.diff_template(
+    changes = diff_template(
         site.client, render_template(template, uuids), build_extra_resources(template, uuids)
     )
     assert {item.kind.name for item in changes} == {

@@ -41,6 +41,7 @@ from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.session import open_context
 from support.message_values import extract_values
+from support.omni_templates import diff_template
 from support.provision.omni_classes import make_omni_cluster_step
 from support.provision.omni_designs import NO_MACHINES
 from support.provision.sent_configs import render_omni_template
@@ -142,7 +143,7 @@ def test_ready_status_without_machines_is_not_running(tmp_path: Path, target: Ta
     """Real Omni briefly reports ready between the creation of a machine set and its first machine."""
 
     def scenario(site: OmniSite, omni_target: Target) -> None:
-        clusters.sync(site.client, clusters.diff_template(site.client, NO_MACHINES), wait_for_cleanup)
+        clusters.sync(site.client, diff_template(site.client, NO_MACHINES), wait_for_cleanup)
 
         def is_ready() -> bool:
             status = site.client.find(types.CLUSTER_STATUS, "hybrid")
@@ -219,7 +220,7 @@ def test_version_change_does_not_upgrade_implicitly(tmp_path: Path, target: Targ
             assert create_operation(older).find_unmet_preconditions(context) == (), (
                 "a cluster that is not there has no version"
             )
-            clusters.sync(site.client, clusters.diff_template(site.client, NO_MACHINES), wait_for_cleanup)
+            clusters.sync(site.client, diff_template(site.client, NO_MACHINES), wait_for_cleanup)
             assert create_operation(step).find_unmet_preconditions(context) == ()
             (reason,) = create_operation(older).find_unmet_preconditions(context)
             assert extract_values(reason)[:2] == ["v1.13.9", "v1.13.0"]
@@ -395,13 +396,11 @@ def test_extension_change_is_refused_and_omission_ignored(tmp_path: Path, target
         with pytest.raises(OmniError, match="is not available"):
             clusters.sync(
                 site.client,
-                clusters.diff_template(site.client, extended.replace("nvme", "no")),
+                diff_template(site.client, extended.replace("nvme", "no")),
                 wait_for_cleanup,
             )
-        clusters.sync(site.client, clusters.diff_template(site.client, extended), wait_for_cleanup)
-        assert (
-            clusters.diff_template(site.client, extended) == clusters.diff_template(site.client, bare) == []
-        )
+        clusters.sync(site.client, diff_template(site.client, extended), wait_for_cleanup)
+        assert diff_template(site.client, extended) == diff_template(site.client, bare) == []
         with open_context(omni_target, "hybrid") as context:
             same, other = (
                 create_operation(

@@ -35,6 +35,7 @@ from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.configuration import ApplyConfiguration
 from support.clock import WAIT_TIMEOUT_S, until
 from support.single_control_plane import readdress_step, wait_for_probe
+from support.talos_calls import list_disks, read_log_text
 
 GIB = 2**30
 TB = 10**12
@@ -258,7 +259,7 @@ def test_emulator_matches_talos_1_13_9(site: talos_site.TalosTestSite, loop: Bac
     loop.run(machine.wait_for("maintenance", WAIT_TIMEOUT_S))
     assert client.get(types.MACHINE_STATUS, "machine").spec.status.ready
     assert get_error_code(client.pod_containers) == "UNAVAILABLE"
-    assert [(disk.device_name, disk.name) for disk in client.disks()] == [
+    assert [(disk.device_name, disk.name) for disk in list_disks(client)] == [
         ("/dev/loop0", ""),
         ("/dev/nvme0n1", ""),
     ]
@@ -270,6 +271,6 @@ def test_emulator_matches_talos_1_13_9(site: talos_site.TalosTestSite, loop: Bac
     assert (labels["loop0"], labels["nvme0n1"], labels["nvme0n1p4"]) == ("", "", "EPHEMERAL")
     assert client.clock().server == "ntp.example.org"
     assert client.get(types.TIME_SERVER_STATUS, "timeservers").spec.ntp_servers == ["ntp.example.org"]
-    assert client.logs("kernel") and client.logs("controller-runtime")
-    assert get_error_code(lambda: client.logs("absent")) == "UNKNOWN"
+    assert read_log_text(client, "kernel") and read_log_text(client, "controller-runtime")
+    assert get_error_code(lambda: read_log_text(client, "absent")) == "UNKNOWN"
     assert get_error_code(lambda: client.reset(wipe=["ABSENT"])) == "UNKNOWN" and machine.busy is None

@@ -34,9 +34,7 @@ def from_exception(error: Exception) -> TalosRpcError:
     """Convert an exception to a gRPC error. Unexpected ones become UNKNOWN, like unwrapped errors in Go."""
     if isinstance(error, TalosRpcError):
         return error
-    if isinstance(error, EtcdUnavailable):
-        return TalosRpcError("UNAVAILABLE", str(error))
-    if isinstance(error, EtcdNotRunningError):
+    if isinstance(error, EtcdUnavailable | EtcdNotRunningError):
         return TalosRpcError("UNAVAILABLE", str(error))
     if isinstance(error, EtcdError):
         # etcd reports gRPC codes, and 5 is NOT_FOUND.

@@ -132,15 +132,13 @@ class TalosApi:
         for service, handler_class in SERVICE_HANDLERS:
             implementation = handler_class(self._machine)
             self._implementations[service.full_name] = implementation
-            wrapped = _WrappedService()
+            wrapped = {}
             for method, _, _, reply in rpc.iter_methods(service):
                 if not hasattr(implementation, method.name):
                     continue
                 call = RpcMethod(service.full_name, method.name, reply)
-                if method.server_streaming:
-                    setattr(wrapped, method.name, self._wrap_streaming(call))
-                else:
-                    setattr(wrapped, method.name, self._wrap_unary(call))
+                wrap = self._wrap_streaming if method.server_streaming else self._wrap_unary
+                wrapped[method.name] = wrap(call)
             handlers.append(rpc.create_handler(service, wrapped))
         return tuple(handlers)
 
@@ -337,10 +335,6 @@ class TalosApi:
                     yield item
         finally:
             await cancel_and_wait(*tasks)
-
-
-class _WrappedService:
-    """Holds the wrapped methods of one service."""
 
 
 def _mark_failed(metadata: Any, node: str, fault: TalosRpcError) -> None:

@@ -15,18 +15,13 @@ from meshlab.live._generated import (
     time_pb2,
 )
 
-
-def _get_descriptor(module: Any, name: str) -> Any:
-    return module.DESCRIPTOR.services_by_name[name]
-
-
 SERVICE_HANDLERS: tuple[tuple[Any, Any], ...] = (
-    (_get_descriptor(machine_pb2, "MachineService"), MachineCalls),
-    (_get_descriptor(lifecycle_pb2, "LifecycleService"), LifecycleCalls),
-    (_get_descriptor(lifecycle_pb2, "ImageService"), ImageCalls),
-    (_get_descriptor(cluster_pb2, "ClusterService"), ClusterCalls),
-    (_get_descriptor(storage_pb2, "StorageService"), StorageCalls),
-    (_get_descriptor(time_pb2, "TimeService"), TimeCalls),
-    (_get_descriptor(cosi_resource_pb2, "State"), StateCalls),
+    (machine_pb2.DESCRIPTOR.services_by_name["MachineService"], MachineCalls),
+    (lifecycle_pb2.DESCRIPTOR.services_by_name["LifecycleService"], LifecycleCalls),
+    (lifecycle_pb2.DESCRIPTOR.services_by_name["ImageService"], ImageCalls),
+    (cluster_pb2.DESCRIPTOR.services_by_name["ClusterService"], ClusterCalls),
+    (storage_pb2.DESCRIPTOR.services_by_name["StorageService"], StorageCalls),
+    (time_pb2.DESCRIPTOR.services_by_name["TimeService"], TimeCalls),
+    (cosi_resource_pb2.DESCRIPTOR.services_by_name["State"], StateCalls),
 )
 """Pairs of service descriptor and handler class."""
