@@ -159,15 +159,8 @@ def _check_parent_cluster(store: ResourceStore, metadata: Any) -> Iterator[str]:
     cluster = store.get(types.CLUSTER, name)
     if cluster is None:
         yield f'the cluster "{name}" does not exist'
-    elif (
-        cluster.metadata.phase != "running"
-        and store.get(_get_resource_type(store, metadata), metadata.id) is None
-    ):
+    elif cluster.metadata.phase != "running" and store.get(store.kinds[metadata.type], metadata.id) is None:
         yield f'the cluster "{name}" is tearing down'
-
-
-def _get_resource_type(store: ResourceStore, metadata: Any) -> Any:
-    return store.kinds[metadata.type]
 
 
 def _check_machine_set(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:

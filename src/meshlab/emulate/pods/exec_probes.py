@@ -13,9 +13,9 @@ import re
 import shlex
 import time
 from collections.abc import Mapping, Sequence
-from typing import Any
 from urllib.parse import urlsplit
 
+from meshlab.base.parsing.coercion import dig
 from meshlab.emulate.pods.chain.interface import HttpSender
 from meshlab.emulate.pods.chain.table import CLIENT_BY_PROGRAM
 from meshlab.emulate.pods.command_validation import ImageContents, require_program
@@ -176,7 +176,7 @@ _JQ_HEAD_PATTERN = re.compile(
 
 def _format_head(match: re.Match[str], text: str) -> str:
     """Evaluate the jq filter that prints a head's height and age."""
-    head = _get_path(json.loads(text or "null"), match["path"].split("."))
+    head = dig(json.loads(text or "null"), *match["path"].split("."))
     if not isinstance(head, dict):
         return ""
     age_s = time.time() - head.get(match["time"], 0) / int(match["divisor"] or 1)
@@ -191,7 +191,7 @@ def _run_jq(expression: str, text: str) -> str:
         )
     path, divisor, comparison, now, offset_s, literal = match.groups()
     try:
-        value = _get_path(json.loads(text), path.strip(".").split("."))
+        value = dig(json.loads(text), *path.strip(".").split("."))
         expected = time.time() - int(offset_s or 0) if now else json.loads(literal)
         value = value / int(divisor) if divisor else value
         compare = {"==": operator.eq, "<": operator.lt, ">": operator.gt}[comparison]
@@ -201,9 +201,3 @@ def _run_jq(expression: str, text: str) -> str:
     if not passed:
         raise ProbeCommandError(f"jq: {expression} is false")
     return "true"
-
-
-def _get_path(data: Any, path: Sequence[str]) -> Any:
-    for name in path:
-        data = data.get(name) if isinstance(data, dict) else None
-    return data

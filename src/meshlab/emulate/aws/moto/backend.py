@@ -10,7 +10,7 @@ import os
 import shutil
 import sys
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -151,18 +151,9 @@ class MotoBackend:
         assert self._http is not None
         call = paging.remove_pagination(call)
         if call.amended:
-            rebuilt = wire.build_request(call.service, call.operation, call.params, call.region)
-            body = rebuilt.body
-            path = rebuilt.path
-            method = rebuilt.method
-            headers: Mapping[str, str] = rebuilt.headers
-        else:
-            body = call.body
-            path = call.path
-            method = call.method
-            headers = call.headers
-        forwarded_headers = {k: v for k, v in headers.items() if k.lower() not in _HOP_HEADERS}
-        async with self._http.request(method, path, data=body, headers=forwarded_headers) as response:
+            call = wire.build_request(call.service, call.operation, call.params, call.region)
+        headers = {k: v for k, v in call.headers.items() if k.lower() not in _HOP_HEADERS}
+        async with self._http.request(call.method, call.path, data=call.body, headers=headers) as response:
             return wire.AwsResponse(response.status, dict(response.headers), await response.read())
 
     async def call(self, service: str, operation: str, **params: Any) -> dict[str, Any]:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from meshlab.emulate.kubernetes.node.mirror import get_mirror_hash
+from meshlab.live.kubernetes import is_ready
 
 if TYPE_CHECKING:
     from meshlab.emulate.omni.kubernetes_proxy import KubernetesProxy
@@ -42,10 +43,7 @@ class OmniNodeClient:
         return {
             node["metadata"]["name"]: node["status"]["nodeInfo"]["kubeletVersion"]
             for node in nodes
-            if any(
-                condition["type"] == "Ready" and condition["status"] == "True"
-                for condition in node["status"].get("conditions", ())
-            )
+            if is_ready(node)
         }
 
     async def cordon(self, node: str, on: bool = True) -> None:
