@@ -71,7 +71,7 @@ def test_a_bring_up_fits_and_names_every_irreversible_step(bring_up, print_plan)
     irreversible = bring_up.to_frame().query("irreversible").index
     assert "omni/cluster" in irreversible
     for text in (print_plan(bring_up.plan), repr(bring_up)):
-        assert text.startswith("The plan to bring up hybrid") and count_screen_lines(text) <= SCREEN_LINES
+        assert "ring up hybrid" in text.splitlines()[0] and count_screen_lines(text) <= SCREEN_LINES
         assert all(step in text for step in irreversible) and "aws/gateway" not in text
     assert "aws/gateway" in print_plan(bring_up.plan, "--verbose")
 

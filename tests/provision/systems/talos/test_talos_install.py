@@ -109,9 +109,9 @@ def test_the_data_disk_is_selected_by_its_medium(
 def test_two_workloads_share_one_data_disk(cluster: Topology, target: Target, machine_factory: Any) -> None:
     shared = cluster.with_component(replace(cluster.workload("tron"), machines=("worker-2",)))
     disks = DiskSpec("sda", TB, "sata"), DiskSpec("nvme0n1", 7 * TB)
-    mounts = get_mounted_disks(
-        machine_factory(plan_with_changes(shared, target, "worker-2"), "worker-2", disks=disks)
-    )
+    # Only a report accepts two chains on one machine.
+    plan = plan_bringup(shared, target, compare_live=False, report_only=True)
+    mounts = get_mounted_disks(machine_factory(plan, "worker-2", disks=disks))
     assert mounts.get("u-ethereum") == mounts.get("u-tron") == "nvme0n1"
 
 
