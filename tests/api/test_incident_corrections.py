@@ -22,7 +22,7 @@ from fakes.probe_samples import write_leader_failure
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.edits.storage import EDITS_FILE
 from meshlab.incident.pipeline import analyse_files, analyse_recording, load_summary
-from meshlab.incident.summary.serialization import to_json
+from meshlab.incident.serialization import to_json
 from meshlab.model import InputError
 
 WRITTEN = "The audit policy was invalid"

@@ -15,11 +15,11 @@ from meshlab.live.kubernetes import connect
 from meshlab.live.secret import Secret
 from meshlab.live.talos.resources import NODENAME, STATIC_POD
 from meshlab.live.target import Target, TargetTimeouts
+from meshlab.provision.plan.outcome import Absent, StepFailed
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes import pod_network, probe_pods
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, StepFailed
 from support.clock import WAIT_TIMEOUT_S, until
 from support.real_cluster.cluster import BUSYBOX
 

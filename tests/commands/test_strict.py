@@ -23,6 +23,7 @@ from meshlab.model.chains.states import ReplicaState
 from meshlab.model.spec import data_file
 from meshlab.provision.guard.rule import GuardVerdict
 from meshlab.provision.manifests.chains import build_labels
+from meshlab.provision.plan.outcome import Result
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.unchecked import Unchecked
 from meshlab.provision.request import PlanRequest
@@ -31,7 +32,6 @@ from meshlab.provision.run.stops import StopPoints
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.chains.sync_status import ChainSyncStatus
 from meshlab.provision.systems.interface import VerificationResult
-from meshlab.provision.systems.outcome import Result
 from meshlab.provision.systems.results import VerificationReport
 from meshlab.provision.systems.verify import VERIFY_STEP_ID
 from support.summaries import make_summary

@@ -20,10 +20,10 @@ from meshlab.model import Firewall, Topology
 from meshlab.model.spec import dump, parse, reference
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.outcome import Absent, StepFailed
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.aws.firewall import build_ingress_rules
 from meshlab.provision.systems.effects import resolve_effects
-from meshlab.provision.systems.outcome import Absent, StepFailed
 from meshlab.provision.systems.session import open_context
 from support.addresses import network
 from support.e2e_cluster import start

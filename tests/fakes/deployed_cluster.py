@@ -21,6 +21,7 @@ from meshlab.provision import bringup, compare, planner
 from meshlab.provision.maintenance import resize
 from meshlab.provision.plan.builder import Mode, PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.attach import _write_run_directory
@@ -28,7 +29,6 @@ from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.chains import deployed
 from meshlab.provision.systems.kubernetes.manifest_diff import diff_manifest
-from meshlab.provision.systems.outcome import Absent, Found, Probe
 
 
 def record_run(plan: Plan, topology: Topology, target: Target, outcome: Outcome = Outcome.DONE) -> None:

@@ -20,13 +20,13 @@ from meshlab.live.talos import pki
 from meshlab.live.talos.secrets_bundle import encode
 from meshlab.live.target import Target, TargetTimeouts
 from meshlab.model import Distribution, State
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect, Step
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.operations import OPERATIONS
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 CANARY = "canary-7f3a91-must-never-be-seen"
 LAG_S = 0.4

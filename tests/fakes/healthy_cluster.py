@@ -33,13 +33,13 @@ from meshlab.live.talos import pki, resources
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.vault import Autopilot, Health, Seal, VaultError
 from meshlab.model import Topology
+from meshlab.provision.plan.outcome import Found
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.aws.calls import AwsOperation
 from meshlab.provision.systems.aws.instances import LaunchTemplate as LaunchTemplateStep
 from meshlab.provision.systems.aws.preflight import AwsPreflight
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Found
 from meshlab.provision.systems.results import AccountResult
 from meshlab.provision.systems.vault.keys import TokenRejected
 from meshlab.provision.systems.vault.scheduled_snapshots import POLICY, ROLE_PATH

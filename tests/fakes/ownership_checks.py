@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from meshlab.provision.ownership import NotOwned, check_plan
+from meshlab.provision.plan.outcome import Result, StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.attempt import StepAttempt
@@ -15,7 +16,6 @@ from meshlab.provision.state.records import RecordKind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.operations import OPERATIONS
-from meshlab.provision.systems.outcome import Result, StepFailed
 
 
 def find_name_based_operations(system: str) -> set[str]:

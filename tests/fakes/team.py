@@ -22,6 +22,7 @@ from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.secret import Secret
 from meshlab.live.state_location import PASSPHRASE_VARIABLE, StateLocation
 from meshlab.model import LiveError, Topology
+from meshlab.provision.plan.outcome import Absent, Found, Result
 from meshlab.provision.run import distributed_lease, handover, outage, runner
 from meshlab.provision.run.attach import RunHandle, find_open_plan
 from meshlab.provision.run.lease_backends import KubernetesLeaseBackend
@@ -32,7 +33,6 @@ from meshlab.provision.state.shared import archive, encryption
 from meshlab.provision.state.shared.encryption import Envelope
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.interface import Operation
-from meshlab.provision.systems.outcome import Absent, Found, Result
 from support.clock import ManualClock
 
 TOPOLOGY = Topology("hybrid", ())

@@ -7,11 +7,11 @@ from datetime import UTC, datetime
 import pytest
 
 import meshlab
+from meshlab.incident.serialization import to_json
 from meshlab.incident.store import slack
 from meshlab.incident.store.chats import MARGIN_S, MAX_EVIDENCE_S, choose_period
 from meshlab.incident.store.notes import is_chat, parse_notes
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
-from meshlab.incident.summary.serialization import to_json
 from meshlab.model import InputError
 
 START = datetime(2026, 12, 14, 10, tzinfo=UTC).timestamp()

@@ -16,8 +16,8 @@ from meshlab.incident.loading import open_incident
 from meshlab.incident.pipeline import SUMMARY_FILE, analyse_files, load_summary
 from meshlab.incident.record import Incident
 from meshlab.incident.report.episode.replay import simulate_cause
+from meshlab.incident.serialization import from_json, to_json
 from meshlab.incident.summary.records import Summary
-from meshlab.incident.summary.serialization import from_json, to_json
 from meshlab.model import InputError
 from meshlab.model.spec import reference
 

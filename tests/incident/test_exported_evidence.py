@@ -7,7 +7,7 @@ import pytest
 
 from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.episodes.selection import find_failure_sign
-from meshlab.incident.summary.serialization import to_json
+from meshlab.incident.serialization import to_json
 from support.chain_evidence import load_files
 
 SLOT = 15_897_000

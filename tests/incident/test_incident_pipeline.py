@@ -11,8 +11,8 @@ from fakes.probe_samples import write_leader_failure
 from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.pipeline import SUMMARY_FILE, analyse_files, load_summary, read_incident
 from meshlab.incident.record import SAMPLES_FILE, Incident, begin_recording
+from meshlab.incident.serialization import to_json
 from meshlab.incident.store.events import iter_events
-from meshlab.incident.summary.serialization import to_json
 from meshlab.model import InputError
 from meshlab.model.spec import reference
 from support.log_reports import build_log_report, render_markdown

@@ -11,7 +11,7 @@ from meshlab.incident.parse.parsers.commands.reachability import parse_tracerout
 from meshlab.incident.parse.parsers.etcd import EtcdParser
 from meshlab.incident.parse.parsers.fallback import guess_level
 from meshlab.incident.report.from_logs.summary import clock_lines
-from meshlab.incident.summary.serialization import to_json
+from meshlab.incident.serialization import to_json
 
 START = datetime(2026, 9, 14, 9, tzinfo=UTC)
 GETH, LIGHTHOUSE = "WARN [%m-%d|%H:%M:%S.000] ", "%b %d %H:%M:%S.000 ERROR "

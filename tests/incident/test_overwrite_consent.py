@@ -14,7 +14,7 @@ from meshlab.incident.loading import apply_changed_zones
 from meshlab.incident.pipeline import analyse_files, analyse_recording, load_summary, read_incident
 from meshlab.incident.record import begin_recording
 from meshlab.incident.recording_folder import lock_recording_folder
-from meshlab.incident.summary.serialization import to_json
+from meshlab.incident.serialization import to_json
 from meshlab.model import InputError
 from support.interrupted_writes import check_interrupted_writes, read_tree
 

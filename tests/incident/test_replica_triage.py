@@ -13,7 +13,7 @@ from meshlab.incident.parse.parsers.chains.ethereum import PARSER
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.kubernetes.events import make_event_record
 from meshlab.incident.parse.parsers.plugins import _validate
-from meshlab.incident.summary.serialization import to_json
+from meshlab.incident.serialization import to_json
 
 REAL_LOGS = Path(__file__).parents[1] / "data/real-chains"
 START = datetime(2026, 9, 14, 9, tzinfo=UTC)

@@ -13,9 +13,9 @@ import pytest
 
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.pipeline import analyse_files
+from meshlab.incident.serialization import from_json
 from meshlab.incident.store.ingest import ingest
 from meshlab.incident.summary.records import Summary
-from meshlab.incident.summary.serialization import from_json
 
 CAPTURE = datetime(2026, 3, 14, 10, tzinfo=UTC).timestamp()
 HOUR = 3600

@@ -13,8 +13,8 @@ from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.impact.assessment import assess_impact
 from meshlab.incident.impact.service import BUDGET_S, Impact
 from meshlab.incident.impact.spans import Source, Span, merge_spans
+from meshlab.incident.serialization import to_json
 from meshlab.incident.store.notes import is_notes, parse_notes
-from meshlab.incident.summary.serialization import to_json
 from meshlab.model import InputError, State
 from meshlab.model.alerts import ALERT_EFFECTS, build_rule_groups
 from meshlab.model.chains.replicas import list_replicas

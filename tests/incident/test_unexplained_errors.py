@@ -6,8 +6,8 @@ from pathlib import Path
 
 from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.incident.pipeline import analyse_files
+from meshlab.incident.serialization import from_json
 from meshlab.incident.summary.records import Summary
-from meshlab.incident.summary.serialization import from_json
 from support.log_reports import build_log_report, render_markdown
 
 TIMESTAMP_TEMPLATE = "2026-05-02T03:00:{:02}.000Z"

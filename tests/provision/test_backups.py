@@ -16,6 +16,7 @@ from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.export.folder import write_export
 from meshlab.provision.manifests.backups import build_etcd_job
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.outcome import Found, StepFailed
 from meshlab.provision.run.handover import share_state
 from meshlab.provision.state.backup_bucket import KEY_ID_VARIABLE, SECRET_KEY_VARIABLE
 from meshlab.provision.state.secret_store import SecretStore
@@ -23,7 +24,6 @@ from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore, Snaps
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems import backups
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Found, StepFailed
 from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snapshot_store
 from meshlab.provision.workloads import plan_workloads
 from support import backup_jobs, exports

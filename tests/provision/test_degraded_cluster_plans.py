@@ -31,6 +31,7 @@ from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.plan_evaluation import find_bootstrapped_groups
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import Absent, Found, Probe
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.preview import build_step_rows
 from meshlab.provision.run.stops import irreversible_steps
@@ -42,7 +43,6 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.kubernetes.secrets import VAULT_CERTIFICATE, SecretObject
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found, Probe
 from meshlab.provision.systems.talos import configuration
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 from support.message_values import extract_values

@@ -16,13 +16,13 @@ from meshlab.live.talos.settings import UserVolume
 from meshlab.model import InputError, MeshlabError
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.doctor.preflight import PreflightFailed, preflight
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.run.start import PauseOptions, start_if_new
 from meshlab.provision.state.approval import NotApproved, format_approval_phrase
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.configuration import ApplyConfiguration
 from meshlab.views.panels.bringup import BringUpPanel

@@ -9,9 +9,9 @@ import pytest
 
 from meshlab.live.talos.fingerprint import parse_console_fingerprint
 from meshlab.provision.plan.key_recipient import KeyRecipient
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos.identity import require_approved
 from meshlab.views.panels.components.approval import render_plan_changes
 from support.clock import WAIT_TIMEOUT_S

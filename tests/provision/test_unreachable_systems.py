@@ -21,13 +21,13 @@ from meshlab.live.target import Target
 from meshlab.live.vault import VaultError
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.compare import _probe_with_retry, compare
+from meshlab.provision.plan.outcome import Absent, Probe, StepFailed, Unclear, Unreachable
 from meshlab.provision.plan.plan import Action
 from meshlab.provision.state.connections import Connections
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.kubernetes.secrets import VAULT_CERTIFICATE
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Probe, StepFailed, Unclear, Unreachable
 from meshlab.provision.systems.talos.config_drift import diff_machine_config
 from support.provision.operation_context import make_context
 

@@ -10,7 +10,7 @@ def extract_values(message):
 
 def extract_absent_values(probe):
     """Return the values in the reason of a probe, which must have found nothing."""
-    from meshlab.provision.systems.outcome import Absent
+    from meshlab.provision.plan.outcome import Absent
 
     assert isinstance(probe, Absent) and not probe.hint, probe
     return extract_values(probe.reason)

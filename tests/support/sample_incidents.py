@@ -11,7 +11,7 @@ from meshlab.incident.collect.observe.samples import WatchSamples
 from meshlab.incident.detect.table import sort_findings
 from meshlab.incident.pipeline import analyse_recording
 from meshlab.incident.record import Incident, analyse_samples
-from meshlab.incident.summary.serialization import to_json
+from meshlab.incident.serialization import to_json
 from meshlab.model import Topology
 
 

@@ -9,11 +9,11 @@ from typing import Any
 
 from fakes.talos_site import TalosTestSite, call, shared_bundle, start_talos_site
 from meshlab.live.target import Target
+from meshlab.provision.plan.outcome import Probe
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Probe
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.configuration import ApplyConfiguration
 from support.clock import until

@@ -89,6 +89,7 @@ from meshlab.incident.record import (
     read_stored_settings,
 )
 from meshlab.incident.report.from_logs.user_impact import add_user_impact, apply_stated_impact
+from meshlab.incident.serialization import from_json, to_json
 from meshlab.incident.series.selection import select_shifts
 from meshlab.incident.store.documents import TABLE_FORMAT, are_zones_outdated
 from meshlab.incident.store.events import iter_evidence_rows
@@ -117,7 +118,6 @@ from meshlab.incident.store.spans import read_log_spans
 from meshlab.incident.store.templates import build_templates
 from meshlab.incident.store.topology import build_provisional_topology, derive_topology
 from meshlab.incident.summary.records import Summary
-from meshlab.incident.summary.serialization import from_json, to_json
 from meshlab.model import InputError, Timeline, Topology
 from meshlab.model.spec import load_stored
 

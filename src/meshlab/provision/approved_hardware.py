@@ -13,11 +13,11 @@ from meshlab.provision.compare import read_completed_steps
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.key_recipient import KeyRecipient
 from meshlab.provision.plan.machine_settings import DiskSettings
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.inspection import InspectMachine, read_disks_at, read_uuid
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos import disks
 from meshlab.provision.systems.talos.configuration import ApplyConfiguration
 from meshlab.provision.systems.talos.identity import read_fingerprint

@@ -38,6 +38,7 @@ from meshlab.provision.ordering import order_free_steps_first
 from meshlab.provision.ownership import find_unowned, read_cluster_resources
 from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, Mode, PlanBuilder
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import PENDING_ACTIONS, Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.planner import build_plan
@@ -64,7 +65,6 @@ from meshlab.provision.systems.omni.steps import (
     describe_omni_leftovers,
     load_config_layout,
 )
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.secret_store.operations import AdoptResources
 from meshlab.provision.systems.secret_store.steps import SECRET_STORE_DURATION
 from meshlab.provision.systems.table import SYSTEMS

@@ -16,15 +16,7 @@ from dataclasses import dataclass, replace
 
 from meshlab.base.single_flight import SingleFlightCache
 from meshlab.live.clients import describe_unbound
-from meshlab.provision.plan.plan import BOOTSTRAP_STEPS, Action, Plan
-from meshlab.provision.plan.step import Step
-from meshlab.provision.state.journal import Journal
-from meshlab.provision.state.records import COMPLETION_KINDS
-from meshlab.provision.state.secret_store import SecretStoreError
-from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.interface import WaitOperation
-from meshlab.provision.systems.operations import OPERATIONS, create_operation
-from meshlab.provision.systems.outcome import (
+from meshlab.provision.plan.outcome import (
     Absent,
     Found,
     MissingPrerequisiteError,
@@ -34,6 +26,14 @@ from meshlab.provision.systems.outcome import (
     Unclear,
     Unreachable,
 )
+from meshlab.provision.plan.plan import BOOTSTRAP_STEPS, Action, Plan
+from meshlab.provision.plan.step import Step
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.records import COMPLETION_KINDS
+from meshlab.provision.state.secret_store import SecretStoreError
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import WaitOperation
+from meshlab.provision.systems.operations import OPERATIONS, create_operation
 from meshlab.provision.systems.vault.keys import TokenRejected
 from meshlab.provision.systems.verify import VERIFY_STEP_ID
 

@@ -34,6 +34,7 @@ from meshlab.provision.manifests.vault import Manifest, find_seal
 from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Found, StepFailed
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import Connections
 from meshlab.provision.systems.chains.deployed import get_deployed, load_deployed
@@ -48,7 +49,6 @@ from meshlab.provision.systems.kubernetes.statefulset_rollout import (
 )
 from meshlab.provision.systems.monitoring import add_monitoring_steps
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Found, StepFailed
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.workloads import add_object_steps, index_objects, with_shamir_seal
 

@@ -17,6 +17,7 @@ from meshlab.base.single_flight import SingleFlightCache
 from meshlab.model import LiveError
 from meshlab.provision.manifests import vault
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import MissingPrerequisiteError, StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.plan.traits import Trait
@@ -34,7 +35,6 @@ from meshlab.provision.systems.omni.clusters import SyncOmniCluster
 from meshlab.provision.systems.omni.locks import read_locks
 from meshlab.provision.systems.omni.ownership import find_omni_cluster
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import MissingPrerequisiteError, StepFailed
 from meshlab.provision.systems.workloads import require_same_cluster
 
 _READER_THREADS = 4

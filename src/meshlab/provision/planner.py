@@ -20,6 +20,7 @@ from meshlab.provision.guard.data import with_data_losses
 from meshlab.provision.observed_state import ObservedState, observe_cluster
 from meshlab.provision.ownership import NotOwned, check_plan, find_unowned
 from meshlab.provision.plan.builder import Mode, PlanBuilder
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Action, Plan, Purpose, sort_topologically
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.attach import find_open_plan
@@ -30,7 +31,6 @@ from meshlab.provision.systems.aws.account import require_same_account, require_
 from meshlab.provision.systems.chains.first_pruning import require_safe_stops
 from meshlab.provision.systems.chains.logins import require_no_logins
 from meshlab.provision.systems.omni.clusters import SyncOmniCluster
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos.cluster_operations import BootstrapEtcd
 from meshlab.provision.systems.talos.patches.references import iter_references
 from meshlab.provision.systems.vault.configuration import RevokeRoot

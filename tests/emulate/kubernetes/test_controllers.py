@@ -23,10 +23,10 @@ from meshlab.live.target import Target, TargetTimeouts
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.manifests import chains, storage
+from meshlab.provision.plan.outcome import Found
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Found
 from support.needs import format_skip_reason
 
 NODES = ("n1", "n2", "n3")

@@ -21,12 +21,12 @@ from meshlab.live.target import Target
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.export.policies import build_rbac_objects
+from meshlab.provision.plan.outcome import Found, StepFailed
 from meshlab.provision.run import distributed_lease, lease_backends
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.state.lease import Busy
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Found, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_pod_streams
 from meshlab.provision.systems.session import open_context
 from support.api_server_pair import emulated_and_real

@@ -7,8 +7,8 @@ from meshlab.incident import diagnosis
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.episodes.progress import STALL_KINDS
 from meshlab.incident.parse.parsers.chains import ethereum, solana, tron
+from meshlab.incident.serialization import from_json, to_json
 from meshlab.incident.summary.records import Summary
-from meshlab.incident.summary.serialization import from_json, to_json
 from support.chain_evidence import BLOCK_LINES, load_files, repeat, write_log
 
 STALLS = {

@@ -12,7 +12,7 @@ from meshlab.incident.clocks.file_zones import FileZones, is_container_log
 from meshlab.incident.clocks.local_times import convert_series
 from meshlab.incident.clocks.zones import parse_zone
 from meshlab.incident.pipeline import has_outdated_zones
-from meshlab.incident.summary.serialization import to_json
+from meshlab.incident.serialization import to_json
 from support.chain_evidence import load_files
 
 BERLIN = ZoneInfo("Europe/Berlin")

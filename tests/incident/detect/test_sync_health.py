@@ -3,7 +3,7 @@
 import pytest
 
 from meshlab.incident.detect.chains import sync_health
-from meshlab.incident.summary.serialization import to_json
+from meshlab.incident.serialization import to_json
 from support.chain_evidence import BLOCK_LINES, START, load_files, repeat, write_log, write_series
 
 FAULT_S = 600

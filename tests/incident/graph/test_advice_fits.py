@@ -12,9 +12,9 @@ from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.report.actions import list_advice_actions
 from meshlab.incident.report.counterfactuals import can_use_kms, with_kms_unseal
+from meshlab.incident.serialization import from_json
 from meshlab.incident.store.topology import PLACEHOLDER_ORIGIN
 from meshlab.incident.summary.causes import Ranking
-from meshlab.incident.summary.serialization import from_json
 from meshlab.model.spec import reference
 
 QUORUM_WORDS = re.compile(r"Vault|etcd|unseal|control plane|\bvote|towards \w* ?quorum")

@@ -10,8 +10,8 @@ from small_shop import Shop, ago, condition
 from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.importers.snapshot import Health, system_record
 from meshlab.incident.pipeline import analyse_files
+from meshlab.incident.serialization import from_json
 from meshlab.incident.summary.records import Summary
-from meshlab.incident.summary.serialization import from_json
 from meshlab.model import InputError
 
 CART = "Pod shop/cart-5d9c7b6f48-k2m4x"

@@ -10,8 +10,8 @@ from small_shop import NOW, PORT, Shop, ago, condition
 from meshlab.commands.incidents.printing import format_diagnosis
 from meshlab.importers.snapshot import Health, system_record
 from meshlab.incident.graph.needed_logs import ContainerLog, MachineLog, list_needed_logs
+from meshlab.incident.serialization import from_json
 from meshlab.incident.summary.records import Summary
-from meshlab.incident.summary.serialization import from_json
 from meshlab.model import Topology
 
 CART = "Pod shop/cart-5d9c7b6f48-k2m4x"

@@ -38,6 +38,7 @@ from meshlab.provision.maintenance.rotation.ca import CaComponent, plan_rotation
 from meshlab.provision.maintenance.upgrade import Software, plan_upgrade
 from meshlab.provision.manifests.vault import build_rbac
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.run.attach import RunHandle, start_or_attach
 from meshlab.provision.state.approval import format_approval_phrase
@@ -45,7 +46,6 @@ from meshlab.provision.state.connections import VAULT_AUTHORITY
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.chains.resync import describe_resyncs
 from meshlab.provision.systems.interface import VerificationSubject
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault.keys import INIT_REPLY, get_current_keys
 from meshlab.provision.systems.vault.verification import check_kubernetes_login

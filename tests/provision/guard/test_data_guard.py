@@ -29,6 +29,7 @@ from meshlab.provision.maintenance.recovery import etcd
 from meshlab.provision.manifests.chains import build_labels
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.data_loss import format_data_losses
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.approval import NotApproved, require_data_consent
@@ -37,7 +38,6 @@ from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation, WaitOperation
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.table import SYSTEMS
 from meshlab.provision.systems.talos.calls import EtcdMembership
 from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport

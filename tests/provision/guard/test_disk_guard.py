@@ -12,7 +12,7 @@ from meshlab.live.talos.disks import BlockDevice, Partition
 from meshlab.provision.plan.machine_settings import (
     DiskSettings,
 )
-from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.systems.talos.disks import guard_data_disks, guard_disks, list_formattable_disks
 
 SIZE = 480 * 10**9

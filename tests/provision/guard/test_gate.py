@@ -13,9 +13,9 @@ from meshlab.model import State, Topology
 from meshlab.provision.guard import gate as gates
 from meshlab.provision.guard.gate import QuorumGate, StepRefused
 from meshlab.provision.guard.guard import Guard
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect, Step
-from meshlab.provision.systems.outcome import StepFailed
 from support.provision.guard_plans import make_maintenance_plan, make_reboot_step
 
 REBOOT_FIRST, REBOOT_SECOND, REBOOT_WORKER = (

@@ -19,8 +19,8 @@ from meshlab.provision.guard.live_membership import MembershipObserver, create_g
 from meshlab.provision.guard.membership import RaftMembers
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.state.connections import Connections
-from meshlab.provision.systems.outcome import StepFailed
 from support.provision.guard_plans import make_reboot_step
 
 

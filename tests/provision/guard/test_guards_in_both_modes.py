@@ -21,11 +21,11 @@ from meshlab.provision.maintenance.retire import plan_retirement
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.state.approval import NotApproved
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import open_context
 from support.clock import until
 

@@ -29,6 +29,7 @@ from meshlab.provision.maintenance.config_rollout import find_rollout
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Action
 from meshlab.provision.run.applied_spec import SpecEdits
 from meshlab.provision.run.user_steps import list_user_steps
@@ -36,7 +37,6 @@ from meshlab.provision.state.ownership import Ownership
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.systems.omni.interruptions import needs_turn
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.permissions import DATA_READ_PERMISSIONS, allow_kubernetes, allow_vault
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.config_drift import (

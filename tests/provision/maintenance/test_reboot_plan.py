@@ -10,9 +10,9 @@ import pytest
 from meshlab.model import InputError
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.upgrade import plan_upgrade
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.state.records import RecordKind
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos import rebooting
 
 

@@ -17,11 +17,11 @@ from meshlab.provision.maintenance.rotation import ca, jwt
 from meshlab.provision.maintenance.rotation.ca import plan_rotation
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import Absent, Found
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.connections import TALOS_SECRETS
 from meshlab.provision.systems.kubernetes.secrets import JWT
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 

@@ -23,10 +23,10 @@ from meshlab.model import InputError, MeshlabError
 from meshlab.provision.maintenance import upgrade
 from meshlab.provision.maintenance.running_versions import RunningVersions
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import Found, StepFailed
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.connections import Connections
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Found, StepFailed
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.images import INSTALLER_IMAGE_PATH
 from meshlab.provision.systems.talos.installer import register_schematic

@@ -22,6 +22,7 @@ from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.compare import compare
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Found, Probe, Result
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.preview import build_step_rows, format_diff, preview
 from meshlab.provision.run.approval_summary import format_approval_summary
@@ -29,7 +30,6 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.objects import diff_manifest
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Found, Probe, Result
 from meshlab.provision.systems.talos.config_drift import diff_machine_config
 from meshlab.views.panels.components.step_preview import StepImpacts, render_step_preview
 from support.message_values import extract_values

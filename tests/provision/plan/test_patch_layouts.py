@@ -26,10 +26,10 @@ from meshlab.provision.plan.machine_settings import (
     PlannedCluster,
     PlannedNode,
 )
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.settings import read_settings
 from meshlab.provision.systems.omni import steps
 from meshlab.provision.systems.omni.exporting import OMNI_TEMPLATE_FILE
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos.patches.references import read_patch_texts
 from support.doc_snippets import find_block
 from support.exports import export_files

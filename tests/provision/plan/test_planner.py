@@ -15,9 +15,9 @@ from meshlab.provision.maintenance.recovery.vault import plan_vault_recovery
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.step import Cost
 from meshlab.provision.planner import build_plan
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.retries import query_each
 from support.provision.started_runs import record_run_start
 

@@ -25,9 +25,9 @@ from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.manifests import vault
 from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.state.connections import TALOS_SECRETS
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.configuration import ApplyConfiguration
 from meshlab.provision.unapplied import describe_unapplied_settings

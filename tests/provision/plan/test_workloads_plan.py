@@ -18,10 +18,10 @@ from meshlab.model import InputError, Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.outcome import MissingPrerequisiteError
 from meshlab.provision.plan.plan import Plan, sort_topologically
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import MissingPrerequisiteError
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault import tokens
 from meshlab.provision.systems.vault.keys import ROOT_REVOKED

@@ -19,6 +19,7 @@ from meshlab.model.platform.profiles import PlatformProfile
 from meshlab.model.spec import data_file, dump, load
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.upgrade import plan_upgrade
+from meshlab.provision.plan.outcome import Result, StepFailed
 from meshlab.provision.protection import observation
 from meshlab.provision.protection.applications import RunningApplications
 from meshlab.provision.protection.gate import ALLOW_LABEL, ApplicationGate
@@ -30,7 +31,6 @@ from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.records import RecordKind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Result, StepFailed
 from support.workload_clusters import make_app, make_rack
 
 RACK = make_rack()

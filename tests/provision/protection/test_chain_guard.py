@@ -27,6 +27,7 @@ from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.manifests.chains import MODE_ANNOTATION, build_labels
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.protection.applications import RunningApplications
 from meshlab.provision.protection.gate import ApplicationGate
 from meshlab.provision.protection.observation import Observer, read_interruptions
@@ -39,7 +40,6 @@ from meshlab.provision.systems.chains.budgets import add_running_budgets
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.baseline import GUARD_KINDS, Baseline
 from meshlab.provision.systems.kubernetes.reading import read_kinds
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.permissions import allow_kubernetes
 
 HARDENED = meshlab.load("hardened").topology

@@ -13,6 +13,7 @@ from fakes.fake_operations import FakeCloud, make_plan, make_step, register_oper
 from meshlab.live.target import Target
 from meshlab.model import LiveError
 from meshlab.provision.plan.declaration import Declaration, ReplicaChange, ServiceOutage
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed, Unclear, Unreachable
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run import attempt
@@ -23,7 +24,6 @@ from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed, Unclear, Unreachable
 from support.provision.operation_context import make_context
 
 

@@ -18,11 +18,11 @@ from meshlab.provision.doctor.preflight import Preflight, PreflightFailed
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.rule import Refused
 from meshlab.provision.plan.data_loss import DataLoss
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.run import attempt, start
 from meshlab.provision.state.approval import NotApproved, format_approval_phrase
 from meshlab.provision.state.lease import Lease
 from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos.disks import OccupiedDisk
 from support.provision.guard_plans import make_reboot_step
 from support.provision.operation_context import make_context

@@ -8,11 +8,11 @@ import pytest
 
 from fakes.fake_operations import FakeCloud, make_plan, make_step
 from meshlab.live.target import Target
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.run.resolve import Resolution, resolve
 from meshlab.provision.systems.aws.calls import AwsWaitOperation
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from support.clock import ManualClock
 from support.provision.operation_context import make_context
 

@@ -14,6 +14,7 @@ from meshlab.api.provisioning.runs import Run
 from meshlab.commands.bringup.journals import _print_runs
 from meshlab.model import LiveError
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.run.executor import Executor
@@ -25,7 +26,6 @@ from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems import context as context_module
 from meshlab.provision.systems.chains.operations import WaitForChainRpc
 from meshlab.provision.systems.interface import WaitOperation
-from meshlab.provision.systems.outcome import Absent, Found
 from meshlab.views.panels.components.run_status import describe_status
 from support.clock import until
 from support.provision.aws_account import build_aws_steps

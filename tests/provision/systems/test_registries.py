@@ -23,11 +23,11 @@ from meshlab.model import Topology
 from meshlab.model.spec.inline_patch import InlinePatch
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.outcome import Found, Probe
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes import images
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Found, Probe
 from meshlab.provision.systems.vault.seal import run_seal_checks
 from support import single_control_plane
 from support.clock import until

@@ -2,7 +2,7 @@
 
 import pytest
 
-from meshlab.provision.systems.outcome import Result
+from meshlab.provision.plan.outcome import Result
 from meshlab.provision.systems.results import ReadinessResult, SnapshotResult
 
 

@@ -20,11 +20,11 @@ from meshlab.model import Topology
 from meshlab.model.spec import parse
 from meshlab.provision.maintenance.rotation.ca import CaComponent, plan_rotation
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import Absent, Found
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found
 from meshlab.provision.systems.session import open_context
 from support import clock
 

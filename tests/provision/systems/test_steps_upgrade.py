@@ -20,6 +20,7 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.maintenance.upgrade import plan_upgrade
+from meshlab.provision.plan.outcome import Absent, Found, StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import TALOSCONFIG
@@ -27,7 +28,6 @@ from meshlab.provision.state.records import RecordKind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.upgrading import UpgradeKubeProxy
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.configuration import ApplyConfiguration
 from meshlab.provision.systems.talos.images import INSTALLER_IMAGE_PATH, read_config_value, retag_image

@@ -24,6 +24,7 @@ from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.export.policies import RBAC_FILE, RBAC_NAME, export_policies
 from meshlab.provision.manifests import probe
+from meshlab.provision.plan.outcome import Found
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.run.attempt import StepAttempt, VerificationFailed
@@ -33,7 +34,6 @@ from meshlab.provision.systems import verify
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import VerificationSubject
 from meshlab.provision.systems.kubernetes import pod_network, probe_pods, verification
-from meshlab.provision.systems.outcome import Found
 from meshlab.provision.systems.talos.verification import check_machines_ready
 from support import single_control_plane
 from support.clock import until

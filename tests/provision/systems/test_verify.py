@@ -8,10 +8,10 @@ from dataclasses import replace
 import pytest
 
 from meshlab.live.target import Target
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import System, VerificationResult, VerificationSubject
-from meshlab.provision.systems.outcome import StepFailed
 from support.provision.operation_context import make_context
 
 

@@ -8,6 +8,7 @@ from fakes.fake_operations import register_operation
 from fakes.team import TOPOLOGY, Reboot, Team, make_outage
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.model import LiveError
+from meshlab.provision.plan.outcome import Result, StepFailed
 from meshlab.provision.run import executor, outage
 from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.run.distributed_lease import LEASE_S
@@ -15,7 +16,6 @@ from meshlab.provision.run.start import PauseOptions, start_if_new
 from meshlab.provision.state.journal import Fenced
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.shared.sync import BucketOutage, BucketUnavailable
-from meshlab.provision.systems.outcome import Result, StepFailed
 
 pytestmark = pytest.mark.long
 

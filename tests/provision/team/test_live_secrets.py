@@ -14,6 +14,7 @@ from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
 from meshlab.live.talos.secrets_bundle import SecretsBundle, advance_rotation
 from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.plan.outcome import Absent, Result, StepFailed, Unclear
 from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, VAULT_AUTHORITY
 from meshlab.provision.state.records import RecordKind
 from meshlab.provision.systems.chains.jwt_rotation import RotateJwt
@@ -24,7 +25,6 @@ from meshlab.provision.systems.kubernetes.secrets import (
     decode_key_pair,
 )
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Result, StepFailed, Unclear
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.configuration import require_known_cas
 from meshlab.provision.systems.vault import initialization

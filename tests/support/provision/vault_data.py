@@ -8,10 +8,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import connect_to_active
 from support.doc_snippets import find_block

@@ -11,9 +11,9 @@ if TYPE_CHECKING:
     from meshlab.api.live.cluster_status import ClusterStatus
     from meshlab.api.live.managed_state import ManagedState
     from meshlab.model import Topology
+    from meshlab.provision.plan.outcome import Result
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.run.status import RunStatus
-    from meshlab.provision.systems.outcome import Result
 
 _UNCHECKED_REVISION = "the state's revision"
 

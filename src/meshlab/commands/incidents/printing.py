@@ -11,8 +11,8 @@ from meshlab.incident.report.from_logs.content import excerpt
 from meshlab.incident.report.from_logs.overview import MAX_LINES, MAX_WIDTH, build_overview, format_sections
 from meshlab.incident.report.from_logs.particulars import list_particulars
 from meshlab.incident.report.from_logs.services import summarize_services
+from meshlab.incident.serialization import to_json
 from meshlab.incident.summary.records import Summary
-from meshlab.incident.summary.serialization import to_json
 from meshlab.views.terminal import count_screen_lines, get_terminal_width
 
 

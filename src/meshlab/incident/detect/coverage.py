@@ -16,7 +16,7 @@ from meshlab.incident.collect.files import UnreadFile
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.formatting import join_names, summarize_names
 from meshlab.incident.parse.parsers.state import CHECK_KINDS
-from meshlab.incident.summary.serialization import to_json
+from meshlab.incident.serialization import to_json
 
 CONTROLLERS = ("Deployment", "StatefulSet", "DaemonSet")
 LOG_KIND, METRICS_KIND = "Log", "Metrics"

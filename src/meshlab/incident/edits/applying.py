@@ -19,10 +19,10 @@ from meshlab.incident.episodes.selection import UNKNOWN_CAUSE, select
 from meshlab.incident.record import TOPOLOGY_FILE
 from meshlab.incident.report.actions import OPERATOR
 from meshlab.incident.report.from_logs.summary import ASSUMED_FAULT, CONFIRMED, seconds
+from meshlab.incident.serialization import from_json
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.summary.causes import Cause, CauseAdvice, ChainLink, Line, RejectedCause
 from meshlab.incident.summary.records import EpisodeSummary, Summary
-from meshlab.incident.summary.serialization import from_json
 from meshlab.incident.summary.written import StatedFacts, Written
 from meshlab.model import Topology
 from meshlab.model.spec import load_stored

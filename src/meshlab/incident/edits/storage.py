@@ -32,9 +32,9 @@ from meshlab.incident.edits.statement import (
     merge_statement,
     read_statement,
 )
+from meshlab.incident.serialization import from_json
 from meshlab.incident.store.folder import EDITS_FILE as EDITS_FILE
 from meshlab.incident.summary.records import Summary
-from meshlab.incident.summary.serialization import from_json
 from meshlab.model import InputError
 
 _LOG = logging.getLogger(__name__)

@@ -13,8 +13,8 @@ from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.impact.client_failures import describe_failures, measure_duration
 from meshlab.incident.impact.logs import TIME_RESOLUTION_S
 from meshlab.incident.impact.spans import Disagreement, Period, Source, Span
+from meshlab.incident.serialization import to_json
 from meshlab.incident.summary.evidence import ClientFailure
-from meshlab.incident.summary.serialization import to_json
 from meshlab.model import State
 
 if TYPE_CHECKING:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from meshlab.incident.summary.serialization import OPTIONAL
+from meshlab.incident.serialization import OPTIONAL
 from meshlab.model.chains.states import StateInterval
 
 

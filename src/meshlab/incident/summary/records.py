@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, fields
 
 from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.graph.alerts import Alert
+from meshlab.incident.serialization import OPTIONAL
 from meshlab.incident.summary.causes import Cause, Change, Line, Ranking, RejectedCause
 from meshlab.incident.summary.evidence import (
     CapturedState,
@@ -21,7 +22,6 @@ from meshlab.incident.summary.evidence import (
     TimelineEntry,
     UnreadFile,
 )
-from meshlab.incident.summary.serialization import OPTIONAL
 from meshlab.incident.summary.written import StatedFacts, Written
 from meshlab.model.chains.states import StateInterval
 

@@ -7,8 +7,8 @@ from meshlab.live.checks import CheckResult
 from meshlab.live.talos.errors import TalosError
 from meshlab.model import Machine
 from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.retries import call_with_retries
 from meshlab.provision.systems.talos import disks
 from meshlab.provision.systems.talos.calls import (

@@ -32,6 +32,7 @@ from meshlab.provision.plan.data_loss import (
     list_last_copies,
 )
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Reaction, StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.records import RecordKind
@@ -39,7 +40,6 @@ from meshlab.provision.systems.chains.archives import find_deployed_archive, req
 from meshlab.provision.systems.chains.head_watch import wait_for_following
 from meshlab.provision.systems.chains.running import DeployedReplica
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Reaction, StepFailed
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S
 from meshlab.provision.systems.talos.maintenance.stored_files import (
     StoredFiles,

@@ -13,9 +13,9 @@ from meshlab.model import Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.plan_evaluation import find_bootstrapped_groups, find_teardown_groups
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.systems.outcome import StepFailed
 
 POLL_S = 0.2
 RECOVERY_TIMEOUT_S = 900.0

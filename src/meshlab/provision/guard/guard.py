@@ -13,9 +13,9 @@ from meshlab.provision.guard.membership import (
 )
 from meshlab.provision.guard.plan_evaluation import PlanEvaluator
 from meshlab.provision.guard.rule import GuardVerdict, QuorumRefusal, Refused, find_refusal
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.systems.outcome import StepFailed
 
 
 def _assume_no_outages() -> Iterable[str]:

@@ -21,10 +21,10 @@ from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import RaftMembers, VoterPlacement, list_guarded_groups
 from meshlab.provision.guard.rule import GuardVerdict
 from meshlab.provision.manifests.vault import NAMESPACE, STATEFUL_SET, list_pod_names
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.state.connections import Connections
 from meshlab.provision.state.secret_store import SecretStoreError
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.calls import get_peer_hosts

@@ -28,6 +28,7 @@ from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Found
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Effect, Step
 from meshlab.provision.state.records import COMPLETION_KINDS, Record, RecordKind
@@ -41,7 +42,6 @@ from meshlab.provision.systems.kubernetes.restarts import ComponentsRestarted
 from meshlab.provision.systems.omni.clusters import SyncOmniCluster
 from meshlab.provision.systems.omni.interruptions import needs_turn
 from meshlab.provision.systems.omni.reconfiguring import ReconfigureMachine
-from meshlab.provision.systems.outcome import Found
 from meshlab.provision.systems.talos.config_drift import applies_in_place, changes_network, needs_boot_test
 from meshlab.provision.systems.talos.configuration import (
     ApplyConfiguration,

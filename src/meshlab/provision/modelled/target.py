@@ -21,6 +21,7 @@ from meshlab.provision.modelled.omni import ModelledOmni
 from meshlab.provision.modelled.talos import ModelledTalos
 from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG, Connections
 from meshlab.provision.state.journal import Journal
@@ -36,7 +37,6 @@ from meshlab.provision.systems.omni.clusters import SyncOmniCluster
 from meshlab.provision.systems.omni.joining import MachineJoined
 from meshlab.provision.systems.omni.reconfiguring import ReconfigureMachine
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found, Probe
 from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.session import ModelTarget
 from meshlab.provision.systems.talos.configuration import ApplyConfiguration

@@ -13,6 +13,7 @@ from contextlib import AbstractContextManager, contextmanager
 from meshlab.base.messages.sanitize import join_names, join_truncated
 from meshlab.importers.snapshot import Record, Snapshot
 from meshlab.model import InputError, Topology
+from meshlab.provision.plan.outcome import Absent, Found, Probe, StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.protection.applications import RunningApplications, unbind_unready_pods
@@ -31,7 +32,6 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.baseline import GUARD_KINDS, get_boot_id
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.reading import find_node, read_kinds
-from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
 from meshlab.provision.systems.results import ReadinessResult
 
 ALLOW_LABEL = "meshlab/allow-disruption"

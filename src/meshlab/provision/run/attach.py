@@ -27,6 +27,7 @@ from meshlab.model.spec import dump, load_stored
 from meshlab.model.spec.logins import mask_chain_logins
 from meshlab.model.spec.talos_options import without_patches
 from meshlab.provision.guard.live_membership import open_live_guard
+from meshlab.provision.plan.outcome import Result
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.protection.observation import ObservedInterruption, read_interruptions
@@ -44,7 +45,6 @@ from meshlab.provision.state.records import Outcome, Record
 from meshlab.provision.state.seal import seal, verify
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import ClientsRequired, RunDirectory, Workspace
-from meshlab.provision.systems.outcome import Result
 from meshlab.provision.systems.talos.patches.references import store_patches
 
 RUNNER_COMMAND = (sys.executable, "-P", "-m", "meshlab.provision.run.runner")

@@ -22,6 +22,7 @@ from meshlab.base.errors import LiveError
 from meshlab.provision.guard.data import DestroyGate, guard_data
 from meshlab.provision.guard.gate import QuorumGate, StepRefused
 from meshlab.provision.ownership import check_step
+from meshlab.provision.plan.outcome import Found, Result, StepFailed, Unclear, Unreachable
 from meshlab.provision.plan.step import Step
 from meshlab.provision.protection.gate import ApplicationGate
 from meshlab.provision.run.resolve import format_timestamp, resolve
@@ -31,7 +32,6 @@ from meshlab.provision.state.secret_store import SecretStoreError
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Found, Result, StepFailed, Unclear, Unreachable
 from meshlab.provision.systems.vault.keys import TokenRejected
 
 BoundaryHook = Callable[[str, str], None]

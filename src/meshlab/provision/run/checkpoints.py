@@ -7,6 +7,7 @@ from dataclasses import replace
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError
 from meshlab.provision.compare import is_read_only
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.distributed_lease import DistributedLease
@@ -16,7 +17,6 @@ from meshlab.provision.state.revision import Revision, digest_keys, make_identit
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.shared.sync import BucketOutage, SharedState, SyncRecord
 from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.vault.operations import UnsealVault
 
 

@@ -20,6 +20,7 @@ from meshlab.provision.compare import is_wait_step
 from meshlab.provision.guard.data import DestroyGate
 from meshlab.provision.guard.gate import QuorumGate, StepRefused
 from meshlab.provision.guard.guard import Guard
+from meshlab.provision.plan.outcome import Result, StepFailed
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.protection.gate import ApplicationGate
@@ -30,7 +31,6 @@ from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.shared.sync import BucketOutage, BucketUnavailable
 from meshlab.provision.systems.chains.rollout import stops_serving_replica
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Result, StepFailed
 from meshlab.provision.systems.talos.cluster_operations import with_discovery_delay
 
 HOLD_POLL_S = 0.2

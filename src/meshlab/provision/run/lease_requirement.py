@@ -9,6 +9,7 @@ import time
 from collections.abc import Sequence
 
 from meshlab.provision.compare import is_read_only, read_completed_steps
+from meshlab.provision.plan.outcome import Reaction, StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.distributed_lease import DistributedLease
@@ -18,7 +19,6 @@ from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import RecordKind
 from meshlab.provision.state.revision import get_operator
 from meshlab.provision.systems.omni.credentials import FetchOmniTalosconfig, IssueOmniKubeconfig
-from meshlab.provision.systems.outcome import Reaction, StepFailed
 from meshlab.provision.systems.talos.maintenance.etcd_recovery import SaveEtcdSnapshot
 from meshlab.provision.systems.talos.maintenance.etcd_space import DefragmentEtcd, DisarmEtcdAlarm
 from meshlab.provision.systems.vault.operations import UnsealVault

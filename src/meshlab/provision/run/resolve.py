@@ -5,9 +5,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Literal
 
+from meshlab.provision.plan.outcome import Found, Result, StepFailed, Unclear, Unreachable
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
-from meshlab.provision.systems.outcome import Found, Result, StepFailed, Unclear, Unreachable
 
 
 @dataclass(frozen=True)

@@ -19,6 +19,7 @@ from meshlab.provision.compare import has_only_checks
 from meshlab.provision.guard.live_membership import create_guard
 from meshlab.provision.ownership import check_plan
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import Result, StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.protection.gate import ApplicationGate
 from meshlab.provision.protection.observation import Observer
@@ -55,7 +56,6 @@ from meshlab.provision.systems.aws.account import (
     require_same_account,
 )
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Result, StepFailed
 from meshlab.provision.systems.results import AccountResult
 from meshlab.provision.systems.talos.maintenance.etcd_recovery import RestoreEtcd
 

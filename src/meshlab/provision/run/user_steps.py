@@ -8,10 +8,10 @@ from meshlab.model import Topology
 from meshlab.model.constraints import parse_taint
 from meshlab.model.worker_replacement import APPLY
 from meshlab.provision.edit_limits import describe_partial_edits, list_replicas_on_new_disks
+from meshlab.provision.plan.outcome import Result
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.applied_spec import SpecEdits, find_spec_edits
 from meshlab.provision.run.attach import RunHandle
-from meshlab.provision.systems.outcome import Result
 from meshlab.provision.systems.talos.manifest_sync import format_sync_command, needs_manifest_sync
 from meshlab.provision.systems.talos.node_metadata import select_taints
 from meshlab.provision.systems.verify import get_report, list_checks

@@ -19,10 +19,10 @@ from typing import Any
 
 from meshlab.base.formats import VERSIONS, check_format
 from meshlab.model import LiveError
+from meshlab.provision.plan.outcome import Result
 from meshlab.provision.state import hash_chain
 from meshlab.provision.state.hung_writer import kill_hung_writer, mark_if_protected
 from meshlab.provision.state.records import COMPLETION_KINDS, Outcome, Record, RecordKind, checksum, dumps
-from meshlab.provision.systems.outcome import Result
 
 BUSY_TIMEOUT_S = 10.0
 """How long to wait for another writer. A healthy write takes less than a hundredth of this."""

@@ -26,6 +26,7 @@ from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.state import backup_bucket
 from meshlab.provision.state.backup_bucket import BUCKET_ENTRY, OPENPGP_KEY_ENTRY, BackupBucket
@@ -40,7 +41,6 @@ from meshlab.provision.systems.kubernetes.steps import (
     add_apply_step,
     add_delete_step,
 )
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.vault.steps import SNAPSHOT_ROLE_STEP, is_openbao
 from meshlab.review.table import NO_BACKUPS_RISK
 

@@ -13,11 +13,7 @@ from meshlab.base.units import humanize_duration
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.plan.key_recipient import KeyRecipient
-from meshlab.provision.plan.step import Step
-from meshlab.provision.state.journal import Journal
-from meshlab.provision.state.ownership import Ownership
-from meshlab.provision.state.secret_store import SecretStore
-from meshlab.provision.systems.outcome import (
+from meshlab.provision.plan.outcome import (
     Absent,
     Found,
     MissingPrerequisiteError,
@@ -25,6 +21,10 @@ from meshlab.provision.systems.outcome import (
     Result,
     StepFailed,
 )
+from meshlab.provision.plan.step import Step
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.ownership import Ownership
+from meshlab.provision.state.secret_store import SecretStore
 
 if TYPE_CHECKING:
     from meshlab.provision.state.connections import Connections

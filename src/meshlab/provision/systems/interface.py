@@ -13,13 +13,13 @@ from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.declaration import Declaration, Disruption, Goal
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Probe, Result, StepFailed, Unreachable
 from meshlab.provision.plan.settings import read_settings, write_settings
 from meshlab.provision.plan.step import Cost, Step
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.exported import Export
-from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed, Unreachable
 from meshlab.provision.systems.permissions import Permission
 from meshlab.provision.systems.retries import tolerate_transient_errors
 

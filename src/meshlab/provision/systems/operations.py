@@ -1,9 +1,9 @@
 """Look up the operation that implements a plan step."""
 
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems import backups, verify, workloads
 from meshlab.provision.systems.interface import Operation
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.table import SYSTEMS
 
 OPERATIONS: dict[str, type[Operation]] = {

@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 from typing import Any
 
+from meshlab.provision.plan.outcome import Result
 from meshlab.provision.plan.settings import setting
-from meshlab.provision.systems.outcome import Result
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from meshlab.provision.systems.outcome import Absent, Probe, StepFailed
+from meshlab.provision.plan.outcome import Absent, Probe, StepFailed
 
 MAX_ATTEMPTS = 3
 """Requests are retried because a busy machine or network may drop one."""

@@ -17,6 +17,7 @@ from meshlab.provision.manifests import probe
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.plan.outcome import Absent, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.step import Step
 from meshlab.provision.plan.unchecked import Unchecked
@@ -37,7 +38,6 @@ from meshlab.provision.systems.kubernetes.verification import (
     check_flannel_policies,
     check_system_pods,
 )
-from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission
 from meshlab.provision.systems.prometheus.verification import check_prometheus
 from meshlab.provision.systems.results import VerificationReport

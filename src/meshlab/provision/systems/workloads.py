@@ -5,12 +5,12 @@ from dataclasses import dataclass
 
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.provision.plan.declaration import CLUSTER_UID
+from meshlab.provision.plan.outcome import Found, Probe, Result, StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import System, WaitOperation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
-from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.results import NamespaceResult
 

@@ -18,10 +18,10 @@ from meshlab.model import Topology
 from meshlab.model.spec import data_file, load
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.aws.preflight import run_aws_checks
 from meshlab.provision.systems.aws.steps import build_plan_policy
-from meshlab.provision.systems.outcome import StepFailed
 from support.provision.aws_account import EmulatedAccount, instant
 from support.provision.aws_designs import export_terraform_resources
 

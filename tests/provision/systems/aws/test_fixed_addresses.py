@@ -15,13 +15,13 @@ from meshlab.model.components import LoadBalancer
 from meshlab.model.spec import data_file, parse
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.builder import Mode, PlanBuilder
+from meshlab.provision.plan.outcome import Result
 from meshlab.provision.plan.plan import Action
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.aws import preflight
 from meshlab.provision.systems.aws.addresses import ENDPOINT_STEP_ID, ElasticAddress, add_dns_removal_step
 from meshlab.provision.systems.aws.steps import build_plan_policy
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Result
 from support.clock import until
 from support.message_values import extract_values
 from support.provision.aws_account import EmulatedAccount, account

@@ -15,10 +15,10 @@ from meshlab.model import Disk, Topology
 from meshlab.model.spec import data_file
 from meshlab.provision.modelled.change import get_default_mode
 from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.aws.quotes import quote_public_address
 from meshlab.provision.systems.aws.steps import add_aws_steps
-from meshlab.provision.systems.outcome import StepFailed
 from support.provision.aws_account import build_aws_steps
 
 GIB = 2**30

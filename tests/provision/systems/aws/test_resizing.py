@@ -14,6 +14,7 @@ from meshlab.provision.guard.guard import Guard
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.preview import build_step_rows
 from meshlab.provision.protection.scope import find_guarded_steps
@@ -21,7 +22,6 @@ from meshlab.provision.run.stops import format_pause_warnings
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.systems.aws.instances import CLUSTER_RUNS_STEP_ID, InstanceType
 from meshlab.provision.systems.aws.launch_template import TYPE_FIELD
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos.config_drift import diff_patch
 from support.clock import until
 from support.provision.aws_account import instant

@@ -15,12 +15,12 @@ from meshlab.model import Topology
 from meshlab.model.spec import dump, parse
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.outcome import Result, StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.systems.aws import verification
 from meshlab.provision.systems.aws.scaling import AutoScalingGroup
 from meshlab.provision.systems.aws.steps import add_instance_removal_steps
-from meshlab.provision.systems.outcome import Result, StepFailed
 from meshlab.review.quorum import check_etcd_in_scaling_group
 from support.clock import until
 from support.provision.aws_account import EmulatedAccount, instant

@@ -25,6 +25,7 @@ from meshlab.live.target import Target
 from meshlab.model import InputError, LiveError, Topology
 from meshlab.provision.bringup import destroy
 from meshlab.provision.notices import format_destroy_notices
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Plan, Purpose
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.run.attach import RunHandle
@@ -32,7 +33,6 @@ from meshlab.provision.run.interactive import watch
 from meshlab.provision.state.lease import Lease
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.views.panels.components.run_status import get_idle_billing, render_billing
 from support.provision.aws_account import EmulatedAccount, build_aws_steps, instant
 

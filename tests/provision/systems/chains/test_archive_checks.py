@@ -22,12 +22,12 @@ from meshlab.model.spec import dump
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.maintenance import resync
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.run.approval_summary import format_cautions
 from meshlab.provision.state.records import RecordKind
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION
 from meshlab.provision.systems.monitoring import add_monitoring_steps
-from meshlab.provision.systems.outcome import StepFailed
 from support.archive_server import build_archive, format_checksum, serve_archive
 from support.provision.operation_context import open_journal
 

@@ -18,11 +18,11 @@ from meshlab.live.initial_data import RemoteArchive
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.provision.maintenance.rotation.jwt import add_restarts
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import Found, StepFailed
 from meshlab.provision.systems.chains import archives
 from meshlab.provision.systems.chains.pods import is_serving
 from meshlab.provision.systems.chains.running import DeployedChains
 from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION
-from meshlab.provision.systems.outcome import Found, StepFailed
 from support.provision.operation_context import open_journal
 
 BASE = meshlab.load("hardened").remove("solana").remove("tron")

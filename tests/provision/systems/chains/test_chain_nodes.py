@@ -18,6 +18,7 @@ from meshlab.model import State, Topology, Workload
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.manifests.chains import CHAINS
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import Absent, Found
 from meshlab.provision.systems.chains.sync_status import (
     SAMPLE_INTERVAL_S,
     ChainSyncStatus,
@@ -27,7 +28,6 @@ from meshlab.provision.systems.chains.verification import check_chain_nodes
 from meshlab.provision.systems.interface import VerificationSubject
 from meshlab.provision.systems.kubernetes.secrets import SolanaIdentity
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found
 from support.clock import ManualClock
 from support.message_values import extract_absent_values, extract_values
 from support.provision.operation_context import make_context

@@ -14,11 +14,11 @@ from meshlab.emulate.talos.hardware import DiskSpec
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Action
 from meshlab.provision.state.connections import TALOS_SECRETS
 from meshlab.provision.systems.chains.resync import describe_resyncs
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import open_context
 from support.clock import WAIT_TIMEOUT_S
 from support.single_control_plane import readdress_step

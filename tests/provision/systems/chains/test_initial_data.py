@@ -14,6 +14,7 @@ from meshlab.live.initial_data import read_download
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Action
 from meshlab.provision.systems import context as context_module
 from meshlab.provision.systems.chains import operations
@@ -21,7 +22,6 @@ from meshlab.provision.systems.chains.resync import describe_first_syncs
 from meshlab.provision.systems.kubernetes import pod_failures
 from meshlab.provision.systems.kubernetes.objects import diff_manifest
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import StepFailed
 from support.provision.operation_context import make_context
 
 ARCHIVE = {"url": "https://me:hunter2@files.example/tron.tgz?token=signed", "checksum": f"md5:{'0' * 32}"}

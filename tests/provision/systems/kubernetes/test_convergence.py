@@ -30,6 +30,7 @@ from meshlab.live.kubernetes import KubernetesApi
 from meshlab.live.secret import Secret
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.manifests.chains import build_namespace, build_service
+from meshlab.provision.plan.outcome import Result
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.systems.context import OperationContext
@@ -40,7 +41,6 @@ from meshlab.provision.systems.kubernetes.manifest_diff import (
 )
 from meshlab.provision.systems.kubernetes.objects import ApplyManifest, refer_to
 from meshlab.provision.systems.kubernetes.ownership import apply_owned
-from meshlab.provision.systems.outcome import Result
 from meshlab.provision.systems.session import open_context
 from support.api_server_pair import emulated_and_real
 from support.api_servers import ApiServerGroup

@@ -9,10 +9,10 @@ import pytest
 
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.target import TargetTimeouts
+from meshlab.provision.plan.outcome import Absent, Found, StepFailed
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.draining import DrainNode
-from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 
 DRAIN = DrainNode.from_step(
     Step(

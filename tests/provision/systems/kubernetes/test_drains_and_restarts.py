@@ -15,13 +15,13 @@ from fakes.racks import start_bare_metal_site
 from meshlab.live.talos.patch import apply_patches
 from meshlab.live.talos.resources import NODENAME, SERVICE, STATIC_POD, STATIC_POD_STATUS
 from meshlab.live.target import TargetTimeouts
+from meshlab.provision.plan.outcome import Absent, Found
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.lease import Lease
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found
 from meshlab.provision.systems.session import open_context
 from support.clock import until
 

@@ -15,10 +15,10 @@ from meshlab.live.secret import Secret
 from meshlab.live.target import Target, TargetTimeouts
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.plan.outcome import Absent, StepFailed
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, StepFailed
 from support.provision.operation_context import make_context
 
 STORED_SECRET = "5f" * 32

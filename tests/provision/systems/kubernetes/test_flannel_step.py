@@ -9,8 +9,8 @@ import pytest
 
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.systems.kubernetes.flannel import POLICY_CONTAINER, add_flannel_step
-from meshlab.provision.systems.outcome import StepFailed
 from support.provision.operation_context import make_context
 
 INVENTORY = {"config.k8s.io/owning-inventory": "talos"}

@@ -24,6 +24,7 @@ from meshlab.model.components.services import Backups
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.manifests import probe
 from meshlab.provision.ownership import find_unowned
+from meshlab.provision.plan.outcome import Found
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.lease_backends import KubernetesLeaseBackend, LeaseForbidden
@@ -34,7 +35,6 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.namespaces import StatefulSetClaim
 from meshlab.provision.systems.kubernetes.probe_pods import run_probes
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Found
 from meshlab.provision.systems.session import open_context
 from support.api_servers import ApiServerGroup
 

@@ -18,13 +18,13 @@ from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.retire import plan_retirement
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan.outcome import Absent, Found, Result, StepFailed, Unreachable
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.connections import Connections
 from meshlab.provision.systems.chains import operations
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.readiness import SKIP_LABEL
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found, Result, StepFailed, Unreachable
 from support.workload_clusters import make_rack
 
 BASELINE_STEP = "kubernetes/workloads-before-worker-1"

@@ -16,11 +16,11 @@ from meshlab.live.omni.template import DesiredResource
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.plan.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.calls import find_machine, list_eligible_machines
 from meshlab.provision.systems.omni.steps import add_stale_machine_steps
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from support import clock
 from support.message_values import extract_values
 from support.provision.omni_classes import make_omni_cluster_step, run_with_omni

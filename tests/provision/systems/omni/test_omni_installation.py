@@ -32,6 +32,7 @@ from meshlab.live.talos.config_schema.minors import get_nearest_minor
 from meshlab.model import LiveError, Orchestrator
 from meshlab.provision.bringup import destroy
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.outcome import Found
 from meshlab.provision.plan.plan import Plan, sort_topologically
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.state.approval import NotApproved
@@ -42,7 +43,6 @@ from meshlab.provision.systems.omni.clusters import SyncOmniCluster
 from meshlab.provision.systems.omni.ownership import add_owner_annotation
 from meshlab.provision.systems.omni.rendering import render_template
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Found
 from meshlab.provision.systems.session import open_context
 from support.clock import until
 from support.omni_templates import diff_template

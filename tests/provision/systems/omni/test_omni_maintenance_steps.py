@@ -24,6 +24,7 @@ from meshlab.model import Topology
 from meshlab.provision.maintenance.rotation.ca import get_rotated_component, plan_rotation
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import Absent, Found, StepFailed
 from meshlab.provision.plan.settings import read_settings
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
@@ -34,7 +35,6 @@ from meshlab.provision.systems.omni.ownership import find_template_resources
 from meshlab.provision.systems.omni.rendering import ClusterTemplate
 from meshlab.provision.systems.omni.upgrading import UpgradeTracker
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault import omni_upgrade

@@ -26,6 +26,7 @@ from meshlab.provision.bringup import destroy, detect_drift, plan_adoption, plan
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.ownership import NotOwned, check_plan, check_step, find_unowned
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
 from meshlab.provision.state.records import Outcome, RecordKind
@@ -34,7 +35,6 @@ from meshlab.provision.systems.omni.differences import diff_resource
 from meshlab.provision.systems.omni.ownership import OWNED_TYPES
 from meshlab.provision.systems.omni.rendering import build_extra_resources, render_template
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import open_context
 from support.omni_templates import diff_template
 from support.provision.omni_designs import NO_MACHINES

@@ -15,9 +15,9 @@ from meshlab.live.omni.template import DesiredResource
 from meshlab.model.spec import load
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.omni import shared_patches
-from meshlab.provision.systems.outcome import StepFailed
 from support.clock import until
 
 pytestmark = pytest.mark.long

@@ -32,12 +32,12 @@ from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.compare import compare
 from meshlab.provision.observed_state import observe_cluster
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import Absent, Found, StepFailed
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import TALOSCONFIG
 from meshlab.provision.state.records import RecordKind
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.session import open_context
 from support.message_values import extract_values

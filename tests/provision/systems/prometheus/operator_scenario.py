@@ -24,9 +24,9 @@ from meshlab.model.constraints import format_selector
 from meshlab.provision.export.policies import RBAC_NAME, build_rbac_objects
 from meshlab.provision.manifests.chains import build_stateful_set
 from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.plan.outcome import Found
 from meshlab.provision.systems import monitoring, verify
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Found
 from meshlab.provision.systems.prometheus.verification import LOADED, SCRAPED, SELECTED, SYSTEM
 from support import needs
 from support.clock import until

@@ -18,11 +18,11 @@ from meshlab.model import Topology
 from meshlab.provision.maintenance import etcd_members
 from meshlab.provision.maintenance.etcd_members import plan_member_repair
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import Absent, Found, StepFailed
 from meshlab.provision.plan.step import Step
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.connections import TALOSCONFIG, Connections
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos import calls, cluster_operations
 from meshlab.provision.systems.talos.calls import UnknownEtcdMember, read_etcd_membership

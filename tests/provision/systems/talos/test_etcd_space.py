@@ -19,11 +19,11 @@ from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance import defragment
 from meshlab.provision.maintenance.defragment import plan_defragmentation
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import Absent, Found
 from meshlab.provision.plan.step import Step
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found
 from meshlab.provision.systems.talos.maintenance.etcd_space import EtcdDatabaseUsage, read_etcd_usage
 from support.clock import WAIT_TIMEOUT_S, until
 from support.single_control_plane import run_on_control_plane

@@ -13,9 +13,9 @@ from meshlab.emulate.talos.machine import Machine
 from meshlab.model.components import Orchestrator, Workload
 from meshlab.model.spec import reference
 from meshlab.model.spec.inline_patch import InlinePatch
+from meshlab.provision.plan.outcome import Absent, StepFailed
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, StepFailed
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos import reconfiguring
 from support.clock import until

@@ -9,9 +9,9 @@ import pytest
 
 from meshlab.live.talos.resources import AFFILIATE, KUBESPAN_PEER_SPEC
 from meshlab.live.target import Target
+from meshlab.provision.plan.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems import context as context_module
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.talos.cluster_operations import with_discovery_delay
 from support.blank_steps import make_blank_step
 from support.clock import ManualClock

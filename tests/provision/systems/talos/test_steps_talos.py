@@ -22,12 +22,12 @@ from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import Absent, Found, Result, StepFailed, Unreachable
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.state.records import RecordKind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found, Result, StepFailed, Unreachable
 from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.calls import get_peer_hosts

@@ -25,12 +25,12 @@ from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.guard.gate import QuorumGate, StepRefused
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import Absent, Found, StepFailed
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.run.attempt import StepAttempt
 from meshlab.provision.state.connections import TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.configuration import ApplyConfiguration
 from support.clock import WAIT_TIMEOUT_S, until

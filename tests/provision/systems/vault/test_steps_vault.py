@@ -14,8 +14,8 @@ from meshlab.live.vault import VaultError
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.manifests import vault as manifests
+from meshlab.provision.plan.outcome import Unreachable
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Unreachable
 from meshlab.provision.systems.vault.operations import submit_unseal_keys
 from support.provision.operation_context import make_context
 from support.vault_servers import require_server_binary

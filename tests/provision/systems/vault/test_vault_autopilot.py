@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from meshlab.provision.plan.outcome import Found
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Found
 from support.vault_servers import until
 
 

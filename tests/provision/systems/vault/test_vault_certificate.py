@@ -19,10 +19,10 @@ from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.plan.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.secrets import VAULT_AUTHORITY, VAULT_CERTIFICATE, decode_key_pair
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from support.vault_servers import VaultSite
 
 PODS = ("vault-0", "vault-1", "vault-2")

@@ -13,13 +13,13 @@ from meshlab.live.target import Target
 from meshlab.live.vault import Health
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.plan.outcome import Absent, Found, Probe, StepFailed, Unclear
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.lease import Lease
 from meshlab.provision.state.records import RecordKind
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed, Unclear
 from meshlab.provision.systems.session import open_context
 
 INIT = "vault/init"

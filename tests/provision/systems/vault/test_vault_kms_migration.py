@@ -17,11 +17,11 @@ from meshlab.model.spec import dump, load
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.maintenance.rotation.seal import plan_reseal
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import connect_to_active

@@ -6,11 +6,11 @@ from types import SimpleNamespace
 
 from fakes.talos_site import shared_bundle
 from meshlab.live.talos.secrets_bundle import advance_rotation
+from meshlab.provision.plan.outcome import Absent, Found
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import TALOS_SECRETS
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Absent, Found
 from meshlab.provision.systems.vault.steps import build_kubernetes_auth
 
 

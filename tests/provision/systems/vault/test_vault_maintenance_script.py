@@ -25,10 +25,10 @@ from meshlab.model.data_files import find_pod_program
 from meshlab.model.spec import data_file, parse
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.manifests.vault_maintenance import AUDIT_FILE, VaultMaintenance
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.state.connections import VAULT_AUTHORITY
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.vault.operations import connect_to_active
 from support.clock import until
 from support.provision.operation_context import make_context

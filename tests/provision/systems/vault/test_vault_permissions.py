@@ -23,11 +23,11 @@ from meshlab.provision.export.policies import render_vault_rules
 from meshlab.provision.maintenance.rotation.shares import plan_rekey
 from meshlab.provision.maintenance.snapshots import plan_snapshot
 from meshlab.provision.manifests.vault import build_data_directory_config
+from meshlab.provision.plan.outcome import Found, StepFailed
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import VAULT_AUTHORITY
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import Found, StepFailed
 from meshlab.provision.systems.permissions import Permission
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import connect_to_active

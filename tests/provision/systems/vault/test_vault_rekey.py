@@ -17,6 +17,7 @@ from meshlab.model import InputError
 from meshlab.model.spec import reference
 from meshlab.provision.maintenance.rotation.shares import plan_rekey
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.run.attempt import StepAttempt
 from meshlab.provision.run.executor import ignore_boundary
@@ -25,7 +26,6 @@ from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.keys import ROOT_REVOKED
 from support.clock import retry_timeouts

@@ -10,10 +10,10 @@ from pathlib import Path
 from meshlab.live.omni import resources as types
 from meshlab.live.talos.resources import Resource
 from meshlab.model import InputError, Topology
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.backups import OmniBackup, explain_missing_backups, read_backups
 from meshlab.provision.systems.omni.calls import connect_to_omni
-from meshlab.provision.systems.outcome import StepFailed
 
 
 def describe_omni_restore(

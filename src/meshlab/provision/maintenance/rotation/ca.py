@@ -26,6 +26,7 @@ from meshlab.provision.manifests import vault
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan
@@ -43,7 +44,6 @@ from meshlab.provision.systems.omni.ca_rotation import (
     WaitForCaRotation,
     read_last_request_version,
 )
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.retries import query_each
 from meshlab.provision.systems.secret_store.ca_rotation import (
     CONFIG_SECTION_BY_CA,

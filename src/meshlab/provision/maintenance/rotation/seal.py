@@ -17,6 +17,7 @@ from meshlab.provision.manifests import vault
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan
@@ -28,7 +29,6 @@ from meshlab.provision.systems.aws.access.auto_unseal import (
 )
 from meshlab.provision.systems.kubernetes.objects import ApplyManifest
 from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.retries import call_with_retries
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import fetch_health

@@ -13,6 +13,7 @@ from meshlab.live.aws.session import AwsSession
 from meshlab.model import Machine, Topology
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.step import Cost
 from meshlab.provision.state.ownership import LiveResource
@@ -27,7 +28,6 @@ from meshlab.provision.systems.aws.terraform import (
     to_resource_name,
 )
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.results import AwsResult
 from meshlab.review.endpoint_host import find_own_dns_name
 

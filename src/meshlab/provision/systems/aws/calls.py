@@ -34,6 +34,7 @@ from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Reaction, Result, StepFailed, Unclear
 from meshlab.provision.state.journal import Fenced, Journal
 from meshlab.provision.state.ownership import LiveResource, Ownership
 from meshlab.provision.state.records import COMPLETION_KINDS, Record, RecordKind, find_open_intent
@@ -41,7 +42,6 @@ from meshlab.provision.systems.aws.terraform import TerraformConfig
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.exported import Export
 from meshlab.provision.systems.interface import Operation, WaitOperation, require_owned
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Reaction, Result, StepFailed, Unclear
 from meshlab.provision.systems.permissions import Permission
 
 AWS_CALL_DURATION = StepDuration(1.5, 0.5, 0.2)

@@ -13,6 +13,7 @@ from meshlab.live.checks import CheckResult
 from meshlab.model import Site, Topology, Zone
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Found, Probe, Result, StepFailed
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.systems.aws.calls import (
     AWS_CALL_DURATION,
@@ -22,7 +23,6 @@ from meshlab.provision.systems.aws.calls import (
     translate_aws_errors,
 )
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
 
 CHECK_ID = "aws.network"
 Problem = tuple[str, str]

@@ -15,6 +15,7 @@ from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.declaration import Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.step import Cost
 from meshlab.provision.plan.traits import Trait
@@ -48,7 +49,6 @@ from meshlab.provision.systems.aws.terraform import Expression, TerraformConfig,
 from meshlab.provision.systems.aws.volume import VOLUME_LABELS, RootVolume, build_root_volume
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.results import AwsResult
 
 CLUSTER_RUNS_STEP_ID = "talos/etcd-voters"

@@ -17,6 +17,7 @@ from meshlab.live.aws.compute import (
 )
 from meshlab.live.aws.session import AwsSession
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Result
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.aws.access.keys import DISK_KEY_STEP_ID
 from meshlab.provision.systems.aws.calls import (
@@ -31,7 +32,6 @@ from meshlab.provision.systems.aws.terraform import (
 )
 from meshlab.provision.systems.aws.volume import VOLUME_LABELS, RootVolume
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Result
 from meshlab.provision.systems.results import AccountResult, AwsResult
 
 if TYPE_CHECKING:

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from meshlab.live.aws import keys
 from meshlab.live.aws.sweep import find_existing_ids, find_leftovers
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.aws.addresses import find_cluster_zones
 from meshlab.provision.systems.aws.calls import (
@@ -13,7 +14,6 @@ from meshlab.provision.systems.aws.calls import (
 )
 from meshlab.provision.systems.aws.instances import get_created_ids
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 
 @dataclass(kw_only=True)

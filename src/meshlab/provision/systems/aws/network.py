@@ -26,6 +26,7 @@ from meshlab.live.aws.network import (
 from meshlab.live.aws.session import AwsSession
 from meshlab.model import Topology
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.state.ownership import LiveResource
@@ -39,7 +40,6 @@ from meshlab.provision.systems.aws.calls import (
 from meshlab.provision.systems.aws.existing_network import ExistingSubnet, ExistingVpc
 from meshlab.provision.systems.aws.terraform import TerraformConfig, refer_to, to_resource_name
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
 
 
 def _refuse_leaving(existing_id: str) -> StepFailed:

@@ -18,6 +18,7 @@ from meshlab.live.aws.session import AwsSession, CallerIdentity
 from meshlab.live.aws.sweep import find_by
 from meshlab.live.checks import CheckResult
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.outcome import Found, Probe, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.step import Step
 from meshlab.provision.plan.traits import Trait
@@ -43,7 +44,6 @@ from meshlab.provision.systems.aws.terraform import (
     escape_template,
 )
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Found, Probe, StepFailed
 from meshlab.provision.systems.results import AccountResult
 
 

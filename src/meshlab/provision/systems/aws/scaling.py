@@ -21,6 +21,7 @@ from meshlab.model import MachineGroup, Topology
 from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.ownership import LiveResource
@@ -41,7 +42,6 @@ from meshlab.provision.systems.aws.launch_template import TEMPLATE_STEP_ID
 from meshlab.provision.systems.aws.terraform import TerraformConfig, refer_to, to_resource_name
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import require_owned
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 
 def list_grouped_machines(topology: Topology) -> list[str]:

@@ -13,13 +13,13 @@ from meshlab.live.aws.objects import GroupRule
 from meshlab.live.aws.session import AwsSession
 from meshlab.model import Topology
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Result
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.systems.aws.calls import AwsOperation
 from meshlab.provision.systems.aws.firewall import ALLOW_ALL_EGRESS, PeerRule, SecurityRule, flatten_rules
 from meshlab.provision.systems.aws.terraform import Attributes, TerraformConfig, refer_to
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Result
 
 SECURITY_GROUP_STEP_ID = "aws/security-group"
 EXPORTED_GROUP_ID = refer_to("aws_security_group", "control-plane")

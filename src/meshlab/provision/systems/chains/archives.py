@@ -22,11 +22,11 @@ from meshlab.model.spec.logins import REFERENCE_PATTERN
 from meshlab.provision.manifests.initial_data import read_archive_url
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.data_loss import format_consent
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.chains.deployed import is_live_plan, read_chains
 from meshlab.provision.systems.chains.running import DeployedReplica, Object
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import StepFailed
 
 _DOWNLOAD_WAITS_KEY = "waits for downloads"
 OFFLINE = RemoteArchive(error="this plan is offline")

@@ -10,6 +10,7 @@ from meshlab.model.image_names import is_open_release
 from meshlab.provision.manifests.gitops import is_exported
 from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems.chains.running import (
     DeployedChains,
@@ -19,7 +20,6 @@ from meshlab.provision.systems.chains.running import (
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.ownership import classify_object
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.retries import call_with_retries
 
 _CACHE_KEY = "deployed chains"

@@ -24,6 +24,7 @@ from meshlab.provision.plan.data_loss import format_consent
 from meshlab.provision.plan.declaration import Declaration, ReplicaGuard, ServiceOutage
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.step import Step
 from meshlab.provision.plan.traits import Trait
@@ -49,7 +50,6 @@ from meshlab.provision.systems.kubernetes.ownership import find_existing_object
 from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOperation
 from meshlab.provision.systems.kubernetes.statefulset_rollout import diff_pod_images
 from meshlab.provision.systems.kubernetes.waits import get_pod_phase
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes, allow_manifest
 
 GUARD_PERMISSIONS = READ_PERMISSIONS | PROXY_PERMISSIONS | allow_kubernetes("list", "nodes")

@@ -12,11 +12,11 @@ from typing import Any
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError
 from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.platform.chain_names import get_pod_name
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.calls import is_transient_status, translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.objects import APPLY_VERBS
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes, allow_manifest
 
 Manifest = Mapping[str, Any]

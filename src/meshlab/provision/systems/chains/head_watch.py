@@ -7,11 +7,11 @@ from meshlab.base.messages.sanitize import join_names
 from meshlab.live.chains import ChainHead, read_head
 from meshlab.model.platform.chain_service import get_max_head_age_s
 from meshlab.model.profiles import CHAINS
+from meshlab.provision.plan.outcome import Absent, Found, Probe
 from meshlab.provision.systems.chains.deployed import read_chains
 from meshlab.provision.systems.chains.running import DeployedReplica
 from meshlab.provision.systems.chains.sync_status import ChainSyncStatus
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Absent, Found, Probe
 
 _PROBE_DELAY_S = 40.0
 """How long a pod can stay Ready after its head has become too old."""

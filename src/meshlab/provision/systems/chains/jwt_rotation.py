@@ -7,6 +7,7 @@ from meshlab.live.secret import Secret
 from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.provision.plan.declaration import Declaration, ReplicaGuard, ServiceOutage
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.systems.chains.disruptions import GUARD_PERMISSIONS, wait_for_spares
@@ -15,7 +16,6 @@ from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.objects import declare_replica
 from meshlab.provision.systems.kubernetes.secrets import FORMER_JWTS, JWT, fingerprint
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 
 

@@ -9,12 +9,12 @@ from meshlab.model.spec.logins import LOGINS_SECRET, list_logins
 from meshlab.provision.manifests.logins import list_keys
 from meshlab.provision.manifests.vault import Manifest
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.outcome import Absent, Found, Probe
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.exported import Export
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION
-from meshlab.provision.systems.outcome import Absent, Found, Probe
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 
 _SECRET_PATH = f"{NAMESPACE}/{LOGINS_SECRET}"

@@ -12,6 +12,7 @@ from meshlab.live.chains import ChainHead, read_head
 from meshlab.live.initial_data import ArchiveDownload, read_download
 from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.provision.plan.declaration import Declaration
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.chains.deployed import read_chains
 from meshlab.provision.systems.chains.head_watch import HeadWatch
@@ -22,7 +23,6 @@ from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOperation
 from meshlab.provision.systems.kubernetes.waits import get_pod_phase, list_pod_machines
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission
 from meshlab.provision.systems.results import ReadinessResult
 from meshlab.provision.systems.retries import tolerate_transient_errors

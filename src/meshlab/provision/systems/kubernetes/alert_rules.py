@@ -10,6 +10,7 @@ from typing import Any
 from meshlab.live.talos.pki import expiry
 from meshlab.model.alerts import build_certificate_group
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Found, Probe
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.objects import ApplyManifest
 from meshlab.provision.systems.kubernetes.secrets import (
@@ -17,7 +18,6 @@ from meshlab.provision.systems.kubernetes.secrets import (
     decode_key_pair,
     diff_certificate_expiry,
 )
-from meshlab.provision.systems.outcome import Found, Probe
 
 
 @dataclass(kw_only=True)

@@ -9,13 +9,13 @@ from typing import Any
 
 from meshlab.live.talos.pki import compute_fingerprints
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.state.connections import TALOS_SECRETS
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.kubernetes.calls import is_rolled_out, translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOperation
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes, get_resource_name
 from meshlab.provision.systems.retries import tolerate_transient_errors
 

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from meshlab.live.kubernetes import KubernetesError
-from meshlab.provision.systems.outcome import Reaction, StepFailed
+from meshlab.provision.plan.outcome import Reaction, StepFailed
 
 
 @contextmanager

@@ -10,6 +10,7 @@ from meshlab.importers.snapshot.records import Key
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.provision.plan.declaration import Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
@@ -20,7 +21,6 @@ from meshlab.provision.systems.kubernetes.reading import (
     is_static,
     read_kinds,
 )
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import DATA_READ_PERMISSIONS, Permission, allow_kubernetes
 
 _STATELESS_CONTROLLERS = ("ReplicaSet", "ReplicationController", "Job")

@@ -20,6 +20,7 @@ from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.calls import (
     is_condition_true,
@@ -27,7 +28,6 @@ from meshlab.provision.systems.kubernetes.calls import (
     translate_kubernetes_errors,
 )
 from meshlab.provision.systems.kubernetes.pod_failures import SYSTEM_NAMESPACE, Pod, PodWatchingOperation
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.talos.calls import translate_talos_errors
 from meshlab.provision.systems.talos.manifest_sync import FLANNEL_STEP, POLICIES_REASON, format_sync_command

@@ -5,10 +5,10 @@ from typing import Any
 
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 
 

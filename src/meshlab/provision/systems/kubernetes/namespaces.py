@@ -9,11 +9,11 @@ from meshlab.base.messages.sanitize import join_truncated
 from meshlab.live.kubernetes import KubernetesApi
 from meshlab.model import LiveError
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Result
 from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.objects import ApplyManifest, refer_to
 from meshlab.provision.systems.kubernetes.ownership import find_existing_object
-from meshlab.provision.systems.outcome import Result
 from meshlab.provision.systems.results import NamespaceResult
 
 _GENERATED_KINDS = ("Event", "Endpoints")

@@ -18,6 +18,7 @@ from meshlab.provision.manifests.gitops import is_exported, keep_template_sizes
 from meshlab.provision.plan.declaration import Declaration, Goal, ReplicaChange, ReplicaGuard, ServiceOutage
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.ownership import LiveResource
@@ -35,7 +36,6 @@ from meshlab.provision.systems.kubernetes.statefulset_rollout import (
     is_generation_observed,
     list_outdated_pods,
 )
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import (
     Permission,
     allow_kubernetes,

@@ -9,12 +9,12 @@ from dataclasses import dataclass, replace
 
 from meshlab.provision.plan.declaration import Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Probe, Result
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.upgrading import check_kubelet_version
 from meshlab.provision.systems.omni import locks
 from meshlab.provision.systems.omni.calls import connect_to_omni
 from meshlab.provision.systems.omni.upgrading import FollowsUpgrade, list_nodes
-from meshlab.provision.systems.outcome import Absent, Probe, Result
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 
 

@@ -11,11 +11,11 @@ from meshlab.live.kubernetes import KubernetesApi
 from meshlab.model import LiveError
 from meshlab.model.chains.replicas import NAMESPACE as CHAINS_NAMESPACE
 from meshlab.provision.manifests.vault import NAMESPACE as VAULT_NAMESPACE
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.state.ownership import OWNER_ANNOTATION, LiveResource
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
-from meshlab.provision.systems.outcome import StepFailed
 
 
 def find_existing_object(

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from meshlab.model import LiveError
+from meshlab.provision.plan.outcome import Found, Probe, Result, StepFailed
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.redaction import redact
-from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 
 Pod = Mapping[str, Any]

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.model import LiveError, Topology
 from meshlab.provision.manifests import probe
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import VerificationResult
 from meshlab.provision.systems.kubernetes import pod_network
@@ -20,7 +21,6 @@ from meshlab.provision.systems.kubernetes.pod_failures import Pod, get_pod_read_
 from meshlab.provision.systems.kubernetes.pod_network import ExpectedPodNetwork
 from meshlab.provision.systems.kubernetes.redaction import redact
 from meshlab.provision.systems.kubernetes.waits import describe_scheduling_failure, get_pod_phase
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes, allow_pod_streams
 from meshlab.provision.systems.retries import tolerate_transient_errors
 

@@ -9,12 +9,12 @@ from meshlab.base.messages.sanitize import join_truncated
 from meshlab.importers.snapshot import Record, Snapshot
 from meshlab.live.talos.resources import MACHINE_STATUS
 from meshlab.provision.plan.declaration import Declaration
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.kubernetes.baseline import GUARD_KINDS, KINDS, Baseline, get_boot_id
 from meshlab.provision.systems.kubernetes.reading import find_node, get_read_permissions, read_kinds
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission
 from meshlab.provision.systems.results import ReadinessResult
 from meshlab.provision.systems.talos.calls import (

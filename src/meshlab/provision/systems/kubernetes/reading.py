@@ -6,9 +6,9 @@ An object kind that could not be listed fails the step instead of appearing empt
 from meshlab.importers.snapshot import Coverage, Outcome, Record, Snapshot
 from meshlab.importers.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.live.kubernetes_snapshot import list_kind
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.permissions import Permission, get_resource_name
 
 MIRROR_ANNOTATION = "kubernetes.io/config.mirror"

@@ -21,13 +21,13 @@ from meshlab.live.talos.resources import (
     STATIC_POD_STATUS,
     Resource,
 )
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.kubernetes.calls import is_condition_true
 from meshlab.provision.systems.kubernetes.pod_failures import wait_for_pods
 from meshlab.provision.systems.kubernetes.waits import iter_static_pods, read_static_pod_log
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.talos.calls import (
     MachineOperation,
     probe_talos,

@@ -25,6 +25,7 @@ from meshlab.provision.manifests.secret_recipes import (
 )
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.state.connections import VAULT_AUTHORITY
 from meshlab.provision.state.ownership import LiveResource
@@ -39,7 +40,6 @@ from meshlab.provision.systems.kubernetes.objects import (
     refer_to,
 )
 from meshlab.provision.systems.kubernetes.ownership import apply_owned, find_existing_object
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_manifest
 
 VAULT_CERTIFICATE = "vault certificate"

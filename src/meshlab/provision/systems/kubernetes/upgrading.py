@@ -11,6 +11,7 @@ from typing import Any
 from meshlab.live.talos.resources import STATIC_POD_STATUS
 from meshlab.provision.plan.declaration import Disruption
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.calls import (
     is_condition_true,
@@ -19,7 +20,6 @@ from meshlab.provision.systems.kubernetes.calls import (
 )
 from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOperation, wait_for_pods
 from meshlab.provision.systems.kubernetes.waits import iter_static_pods, read_static_pod_log
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.talos.calls import (
     MachineOperation,

@@ -10,6 +10,7 @@ from typing import Any
 
 from meshlab.live.talos.resources import STATIC_POD_STATUS
 from meshlab.model import LiveError
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.systems.context import OperationContext
@@ -22,7 +23,6 @@ from meshlab.provision.systems.kubernetes.pod_failures import (
     wait_for_pods,
 )
 from meshlab.provision.systems.kubernetes.reading import find_node, read_kinds
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S
 

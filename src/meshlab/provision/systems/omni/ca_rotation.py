@@ -14,12 +14,12 @@ from meshlab.live.omni.client import OmniClient
 from meshlab.live.talos.resources import Resource
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.effects import KUBERNETES_CA_RESTARTS
 from meshlab.provision.systems.interface import Operation, WaitOperation
 from meshlab.provision.systems.omni.calls import connect_to_omni
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 
 def read_last_request_version(context: OperationContext, action: str, component: str) -> str:

@@ -13,9 +13,9 @@ from meshlab.live.omni.resources import CLUSTER_STATUS
 from meshlab.live.omni.talos_proxy import connect_through_omni
 from meshlab.live.talos.resources import Resource
 from meshlab.provision.plan import step_ids
+from meshlab.provision.plan.outcome import Reaction, StepFailed
 from meshlab.provision.systems.aws.instances import find_terminated_instances
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Reaction, StepFailed
 from meshlab.provision.systems.results import MachineResult
 
 if TYPE_CHECKING:

@@ -12,6 +12,7 @@ from meshlab.live.omni.roles import check_role, read_omni_version
 from meshlab.model import Topology
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.machine_settings import DiskSettings
+from meshlab.provision.plan.outcome import Found, Probe, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.state.connections import JOIN_TOKEN
@@ -28,7 +29,6 @@ from meshlab.provision.systems.omni.inspection import (
     read_machine_disks,
 )
 from meshlab.provision.systems.omni.joining import JoinToken, find_stored_token
-from meshlab.provision.systems.outcome import Found, Probe, StepFailed
 from meshlab.provision.systems.talos.disks import build_disk_settings, check_disks
 from meshlab.review.tested_versions import find_untested
 

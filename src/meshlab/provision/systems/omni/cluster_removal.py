@@ -10,6 +10,7 @@ from meshlab.live.omni import resources as types
 from meshlab.live.omni.client import OmniClient
 from meshlab.live.talos.resources import Resource
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.ownership import LiveResource
@@ -18,7 +19,6 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.omni.calls import connect_to_omni, find_offline_machines, has_address
 from meshlab.provision.systems.omni.ownership import OWNED_TYPES, classify
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 CLUSTER_RESOURCE = "the cluster in Omni"
 

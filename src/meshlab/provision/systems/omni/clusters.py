@@ -23,6 +23,7 @@ from meshlab.model import Topology
 from meshlab.provision.plan.declaration import ConfigChange, Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.ownership import LiveResource
@@ -69,7 +70,6 @@ from meshlab.provision.systems.omni.rendering import (
     render_template,
 )
 from meshlab.provision.systems.omni.volume_encryption import check_volume_changes, with_volume_encryption
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.config_drift import applies_in_place
 from meshlab.provision.systems.talos.patches.references import hide_patch_secrets, hide_secrets_in_failures
 from meshlab.provision.systems.talos.versions import explain_unsupported_path

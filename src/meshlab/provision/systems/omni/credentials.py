@@ -10,6 +10,7 @@ from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.secret import Secret
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
 from meshlab.provision.systems.context import OperationContext
@@ -18,7 +19,6 @@ from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.omni.calls import (
     connect_to_omni,
 )
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 
 TOKEN_LIFETIME = timedelta(days=365)
 RENEWAL_WINDOW = timedelta(days=30)

@@ -21,6 +21,7 @@ from meshlab.live.talos.disks import BlockDevice, read_disks
 from meshlab.live.talos.resources import Resource
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.machine_settings import DiskSettings
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.state.ownership import LiveResource
@@ -36,7 +37,6 @@ from meshlab.provision.systems.omni.calls import (
 from meshlab.provision.systems.omni.joining import boots_with, is_valid, list_installed_machines
 from meshlab.provision.systems.omni.ownership import classify
 from meshlab.provision.systems.omni.rendering import ClusterTemplate
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.talos.calls import translate_talos_errors
 from meshlab.provision.systems.talos.disks import guard_data_disks, guard_disks

@@ -27,6 +27,7 @@ from meshlab.live.talos.resources import Resource
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.step import Step
 from meshlab.provision.plan.traits import Trait
@@ -43,7 +44,6 @@ from meshlab.provision.systems.omni.calls import (
     has_address,
     list_eligible_machines,
 )
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S
 

@@ -7,12 +7,12 @@ from meshlab.live.omni import clusters
 from meshlab.live.omni import resources as types
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.aws.instances import get_recorded_ids
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.omni.calls import connect_to_omni, find_offline_machines, has_address
 from meshlab.provision.systems.omni.ownership import may_delete
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 
 @dataclass(kw_only=True)

@@ -16,12 +16,12 @@ from meshlab.model import Machine, Topology
 from meshlab.provision.plan.declaration import ConfigChange, Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.omni.calls import connect_to_omni
 from meshlab.provision.systems.omni.clusters import SyncOmniCluster
 from meshlab.provision.systems.omni.interruptions import diff_by_machine, list_running_nodes
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.retries import tolerate_transient_errors
 from meshlab.provision.systems.talos.config_drift import needs_boot_test
 from meshlab.provision.systems.talos.patches.references import hide_patch_secrets

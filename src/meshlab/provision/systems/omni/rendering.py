@@ -16,9 +16,9 @@ from meshlab.live.talos.machine_config import (
 )
 from meshlab.live.talos.patch import apply_patch_document
 from meshlab.provision.plan.machine_settings import PlannedCluster, PlannedNode
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.omni.extensions import SystemExtensions
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos.patches.generated import (
     build_cluster_patch,
     build_control_plane_patch,

@@ -23,13 +23,13 @@ from meshlab.live.talos.patch import PatchError, apply_patch_document, parse_doc
 from meshlab.live.talos.resources import Resource
 from meshlab.live.talos.setting_effects import SettingEffect
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni import locks
 from meshlab.provision.systems.omni.interruptions import applies_to
 from meshlab.provision.systems.omni.ownership import add_owner_annotation
 from meshlab.provision.systems.omni.rendering import USER_PATCH_NAME
 from meshlab.provision.systems.omni.user_patches import list_settings
-from meshlab.provision.systems.outcome import Absent, Found, Probe
 
 _SETTLE_POLLS = 4
 """How long Omni gets to generate the machine configs again before the lock is lifted: 20 s on a real target."""

@@ -19,6 +19,7 @@ from meshlab.live.omni.clusters import TemplateChange
 from meshlab.live.talos.resources import Resource
 from meshlab.provision.plan.declaration import Declaration, Disruption
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.context import OperationContext
@@ -27,7 +28,6 @@ from meshlab.provision.systems.omni import locks
 from meshlab.provision.systems.omni.calls import connect_to_omni, has_address
 from meshlab.provision.systems.omni.extensions import SystemExtensions, diff_extensions
 from meshlab.provision.systems.omni.ownership import add_owner_annotation, classify, preserve_unmanaged
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.patches.references import hide_patch_secrets
 
 STAGE_RUNNING = 4

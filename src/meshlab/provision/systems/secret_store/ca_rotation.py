@@ -32,6 +32,7 @@ from meshlab.live.talos.secrets_bundle import (
 from meshlab.live.talos.talosconfig import ADMIN_ROLE, Talosconfig
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.systems.context import OperationContext
@@ -39,7 +40,6 @@ from meshlab.provision.systems.effects import KUBERNETES_CA_RESTARTS
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import is_condition_true, translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.upgrading import read_static_containers
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
 from meshlab.provision.systems.talos.configuration import require_known_cas

@@ -9,12 +9,12 @@ from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.state.connections import TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.exported import Export
 from meshlab.provision.systems.interface import ActionOperation, Operation
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.talos.cluster_operations import diff_client_certificate_expiry
 
 

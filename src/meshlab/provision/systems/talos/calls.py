@@ -12,9 +12,9 @@ from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.pki import expiry
 from meshlab.live.talos.resources import KUBESPAN_PEER_STATUS
 from meshlab.provision.plan.declaration import Declaration
+from meshlab.provision.plan.outcome import Reaction, StepFailed, Unreachable
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
-from meshlab.provision.systems.outcome import Reaction, StepFailed, Unreachable
 
 if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient

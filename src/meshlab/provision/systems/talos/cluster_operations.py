@@ -16,6 +16,7 @@ from meshlab.live.talos.system_volumes import list_runtime_partitions
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.step import Step
 from meshlab.provision.plan.traits import Trait
@@ -23,7 +24,6 @@ from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.exported import Export
 from meshlab.provision.systems.interface import Operation, WaitOperation
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import DATA_READ_PERMISSIONS, Permission
 from meshlab.provision.systems.talos.calls import (
     change_talos,

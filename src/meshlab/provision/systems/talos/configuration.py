@@ -32,13 +32,13 @@ from meshlab.provision.plan.machine_settings import (
     PlannedCluster,
     PlannedNode,
 )
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed, Unreachable
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.step import Step
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.exported import Export
 from meshlab.provision.systems.interface import WaitOperation
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed, Unreachable
 from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.talos import exporting
 from meshlab.provision.systems.talos.calls import (

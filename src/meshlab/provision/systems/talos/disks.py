@@ -19,9 +19,9 @@ from meshlab.live.talos.resources import VOLUME_STATUS
 from meshlab.provision.plan.machine_settings import (
     DiskSettings,
 )
+from meshlab.provision.plan.outcome import Absent, Found, Probe, StepFailed
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
-from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
 from meshlab.provision.systems.talos import layout
 from meshlab.provision.systems.talos.calls import (
     MachineOperation,

@@ -7,8 +7,8 @@ from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.errors import NoRouteError
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.fingerprint import parse_console_fingerprint
+from meshlab.provision.plan.outcome import Absent, Found, Probe, StepFailed
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
 from meshlab.provision.systems.results import MachineResult
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S
 

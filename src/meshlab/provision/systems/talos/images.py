@@ -11,9 +11,9 @@ from meshlab.live.talos.config_text import with_scalar
 from meshlab.live.talos.config_view import ConfigView
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.calls import (
     MachineOperation,
     probe_talos,

@@ -23,11 +23,11 @@ from meshlab.live.talos.resources import PLATFORM_METADATA, SECURITY_STATE
 from meshlab.model import Machine, Topology
 from meshlab.model.spec.talos_options import resolve_talos_options
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.outcome import Found, Probe, StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
-from meshlab.provision.systems.outcome import Found, Probe, StepFailed
 from meshlab.provision.systems.talos.calls import (
     MachineOperation,
     probe_talos,

@@ -9,11 +9,11 @@ from meshlab.live.talos.config_schema.minors import get_nearest_minor
 from meshlab.live.talos.extensions import read_extensions
 from meshlab.provision.plan.declaration import Disruption
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.step import Step
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.retries import tolerate_transient_errors
 from meshlab.provision.systems.talos.calls import (
     MachineOperation,

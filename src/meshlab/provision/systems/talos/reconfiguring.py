@@ -8,8 +8,8 @@ from meshlab.live.secret import Secret
 from meshlab.live.talos.apply_modes import without_reboot_changes
 from meshlab.live.talos.patch import parse_documents
 from meshlab.live.talos.resources import MACHINE_STATUS
+from meshlab.provision.plan.outcome import Absent, Found, Probe, StepFailed
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
 from meshlab.provision.systems.retries import tolerate_transient_errors
 from meshlab.provision.systems.talos.calls import probe_talos, translate_talos_errors
 

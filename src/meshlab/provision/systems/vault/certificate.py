@@ -12,6 +12,7 @@ from meshlab.live.talos.pki import expiry, load_certificate
 from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.exported import Export
@@ -21,7 +22,6 @@ from meshlab.provision.systems.kubernetes.secrets import (
     decode_key_pair,
     diff_certificate_expiry,
 )
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes, allow_pod_streams
 from meshlab.provision.systems.vault.operations import WaitsOnVault
 

@@ -14,6 +14,12 @@ from meshlab.live.vault import VaultClient
 from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import (
+    Absent,
+    Found,
+    Probe,
+    Result,
+)
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.state.connections import TALOS_SECRETS
@@ -22,12 +28,6 @@ from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.exported import Export
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
-from meshlab.provision.systems.outcome import (
-    Absent,
-    Found,
-    Probe,
-    Result,
-)
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes, allow_vault
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.keys import ROOT_REVOKED

@@ -8,13 +8,7 @@ from meshlab.live import permission
 from meshlab.live.secret import Secret
 from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.plan.destruction import Destroys
-from meshlab.provision.state.journal import JournalError
-from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind, find_open_intent
-from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.exported import Export
-from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
-from meshlab.provision.systems.kubernetes.objects import APPLY_VERBS, ApplyManifest
-from meshlab.provision.systems.outcome import (
+from meshlab.provision.plan.outcome import (
     Absent,
     Found,
     Probe,
@@ -23,6 +17,12 @@ from meshlab.provision.systems.outcome import (
     Unclear,
     Unreachable,
 )
+from meshlab.provision.state.journal import JournalError
+from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind, find_open_intent
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.exported import Export
+from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
+from meshlab.provision.systems.kubernetes.objects import APPLY_VERBS, ApplyManifest
 from meshlab.provision.systems.permissions import (
     Permission,
     allow_kubernetes,

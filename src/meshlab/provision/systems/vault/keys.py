@@ -20,9 +20,9 @@ from meshlab.live.clients import BOUND_VAULT_TOKEN
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.live.vault import InitKeys
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.snapshot_store import is_scheduled, parse_snapshot_time
-from meshlab.provision.systems.outcome import StepFailed
 
 INIT_REPLY = "vault init reply"
 """The entry with the raw init response, the only copy of the keys. Later key sets use the same format."""

@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.upgrading import FollowsUpgrade
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import (
     VaultOperation,

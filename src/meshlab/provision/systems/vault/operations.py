@@ -13,14 +13,7 @@ from meshlab.live.vault import Autopilot, Health, VaultClient, VaultError, Vault
 from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
-from meshlab.provision.plan.traits import Trait
-from meshlab.provision.state.records import COMPLETION_KINDS
-from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.exported import Export
-from meshlab.provision.systems.interface import Operation, WaitOperation
-from meshlab.provision.systems.kubernetes.calls import is_transient_status, translate_kubernetes_errors
-from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOperation
-from meshlab.provision.systems.outcome import (
+from meshlab.provision.plan.outcome import (
     Absent,
     Found,
     Probe,
@@ -29,6 +22,13 @@ from meshlab.provision.systems.outcome import (
     StepFailed,
     Unreachable,
 )
+from meshlab.provision.plan.traits import Trait
+from meshlab.provision.state.records import COMPLETION_KINDS
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.exported import Export
+from meshlab.provision.systems.interface import Operation, WaitOperation
+from meshlab.provision.systems.kubernetes.calls import is_transient_status, translate_kubernetes_errors
+from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOperation
 from meshlab.provision.systems.permissions import (
     Permission,
     allow_kubernetes,

@@ -9,9 +9,9 @@ from meshlab.live.secret import Secret
 from meshlab.live.vault import VaultError
 from meshlab.live.vault.rekeying import RECOVERY_REKEY_PATHS, UNSEAL_REKEY_PATHS, RekeyClient
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Probe, Result, StepFailed
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_vault
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import (

@@ -13,6 +13,7 @@ from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Found, Probe, Result, StepFailed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect, Step
 from meshlab.provision.state.secret_store import SecretStoreError
@@ -24,7 +25,6 @@ from meshlab.provision.systems.kubernetes.objects import ApplyManifest
 from meshlab.provision.systems.kubernetes.pod_failures import Pod
 from meshlab.provision.systems.kubernetes.statefulset_rollout import diff_pod_images, is_generation_observed
 from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION
-from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.images import (

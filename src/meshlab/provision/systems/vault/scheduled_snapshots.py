@@ -11,6 +11,7 @@ from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.vault import VaultClient
 from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Absent, Found, Probe
 from meshlab.provision.state.connections import VAULT_AUTHORITY
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.exported import Export
@@ -18,7 +19,6 @@ from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOperation
 from meshlab.provision.systems.kubernetes.secrets import decode_key_pair
-from meshlab.provision.systems.outcome import Absent, Found, Probe
 from meshlab.provision.systems.permissions import Permission, allow_pod_streams, allow_vault
 from meshlab.provision.systems.vault.certificate import CONTAINER
 from meshlab.provision.systems.vault.configuration import (

@@ -15,12 +15,12 @@ from meshlab.live.vault import Seal
 from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.plan.declaration import Declaration
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation, WaitOperation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.pod_failures import Pod
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes, allow_vault
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import (

@@ -13,11 +13,11 @@ from meshlab.live.secret import Secret
 from meshlab.live.vault import InitKeys, VaultError
 from meshlab.live.vault.archive import NotASnapshot, verify_snapshot
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.traits import Trait
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import ActionOperation
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_vault
 from meshlab.provision.systems.results import SnapshotResult
 from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snapshot_store, read_planned_file

@@ -3,9 +3,9 @@
 from contextlib import suppress
 
 from meshlab.live.secret import Secret
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.state.secret_store import SecretStoreError
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import connect_to_active
 

@@ -14,6 +14,7 @@ from meshlab.live.aws.session import AwsSession
 from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.aws.access.keys import KEY_DELETION_DAYS, SealKey, format_key_alias
@@ -27,7 +28,6 @@ from meshlab.provision.systems.aws.calls import (
 )
 from meshlab.provision.systems.aws.terraform import Expression, TerraformConfig, refer_to
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Result, StepFailed
 from meshlab.provision.systems.results import AwsResult
 
 

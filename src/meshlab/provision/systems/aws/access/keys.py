@@ -12,6 +12,7 @@ from meshlab.model import Topology
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.outcome import Result
 from meshlab.provision.plan.step import Cost
 from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.aws.calls import (
@@ -27,7 +28,6 @@ from meshlab.provision.systems.aws.quotes import (
 )
 from meshlab.provision.systems.aws.terraform import TerraformConfig, refer_to
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Result
 from meshlab.provision.systems.results import AwsResult
 
 DISK_KEY_STEP_ID = "aws/disk-key"

@@ -15,6 +15,7 @@ from meshlab.live.talos.etcd_database import EtcdBackupStream, InvalidEtcdBackup
 from meshlab.live.talos.system_volumes import list_runtime_partitions
 from meshlab.model import LiveError
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.plan.settings import setting
 from meshlab.provision.plan.step import Step
 from meshlab.provision.plan.traits import Trait
@@ -22,7 +23,6 @@ from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import ActionOperation
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.results import SnapshotResult
 from meshlab.provision.systems.retries import query_each
 from meshlab.provision.systems.talos.calls import (

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 
 from meshlab.base.units import humanize_bytes
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.talos.calls import (
     MachineOperation,
     probe_talos,

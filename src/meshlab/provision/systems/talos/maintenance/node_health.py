@@ -15,9 +15,9 @@ from meshlab.base.units import humanize_duration
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.system_volumes import RUNTIME_MOUNTS, list_runtime_partitions
 from meshlab.provision.plan.destruction import Destroys
+from meshlab.provision.plan.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.permissions import DATA_READ_PERMISSIONS, Permission
 from meshlab.provision.systems.talos.calls import MachineOperation, translate_talos_errors
 from meshlab.provision.systems.talos.cluster_operations import RemoveEtcdMember

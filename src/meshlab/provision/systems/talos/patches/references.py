@@ -22,9 +22,9 @@ from meshlab.provision.plan.machine_settings import (
     PatchReference,
     PlannedNode,
 )
+from meshlab.provision.plan.outcome import StepFailed
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.secret_store import SecretStore
-from meshlab.provision.systems.outcome import StepFailed
 
 REDACTED = "REDACTED"
 REDACTED_PATCH_HEADER = (
