@@ -11,7 +11,7 @@ from functools import partial
 from common import Document, Row, parse_options, print_results, time_best_of
 
 from meshlab.model.spec import reference
-from meshlab.simulate.latency import choices, stretch_topology
+from meshlab.simulate.latency import choices, with_round_trips
 from meshlab.simulate.run.run import simulate
 from meshlab.simulate.scenario.scenario import Scenario
 
@@ -23,7 +23,7 @@ def measure(small: bool) -> list[Document]:
     runs, options = (1, {"samples": 10}) if small else (3, {})
     rows = []
     for round_trip_ms in ROUND_TRIPS_MS:
-        topology = stretch_topology(reference(), masters=round_trip_ms / 1000)
+        topology = with_round_trips(reference(), masters=round_trip_ms / 1000)
         advice_s, _, _ = time_best_of(
             partial(choices, topology, topology.raft_group("etcd"), **options), runs
         )

@@ -131,7 +131,7 @@ def test_shared_files_need_no_consent_and_are_never_removed(folder: Path) -> Non
 
 def test_vouched_files_get_a_backup_and_are_never_removed(folder: Path) -> None:
     (folder / INDEX_FILE).unlink()
-    written = write_folder(folder, SECOND, vouched=FIRST)
+    written = write_folder(folder, SECOND, unindexed=FIRST)
     assert (list(written.backups), written.kept) == (["a.yaml", "z.yaml"], ("old/b.yaml",))
 
 

@@ -57,7 +57,7 @@ def by_day(day, night):
 
 def get_load(cluster, days=0, day=None):
     """Return the load after the worst loss that N+1 covers."""
-    return get_loss_table(resolve(cluster, day).look_ahead(days)).judge("ethereum").deciding_row.load
+    return get_loss_table(resolve(cluster, day).look_ahead(days)).evaluate("ethereum").deciding_row.load
 
 
 def test_without_a_limit_the_capacity_is_unknown_and_nothing_is_ordered_for_it(pair):

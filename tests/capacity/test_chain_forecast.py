@@ -60,7 +60,9 @@ def test_growth_ends_n_plus_one_when_the_survivor_passes_80_percent():
 def test_the_finding_fails_on_the_end_day_and_not_before(keys):
     design = resolve(GROWING.update("ethereum", **keys).topology)
     days = find_end_day(design, "ethereum", None, last_day=730).days
-    statuses = [get_loss_table(design.look_ahead(day)).judge("ethereum").status for day in (days - 1, days)]
+    statuses = [
+        get_loss_table(design.look_ahead(day)).evaluate("ethereum").status for day in (days - 1, days)
+    ]
     assert days > 0
     assert statuses == [Status.HOLDS, Status.FAILS]
 

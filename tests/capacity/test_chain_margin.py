@@ -30,7 +30,7 @@ SLOW = PAIR.update(
 
 
 def judge(cluster):
-    return get_loss_table(resolve(cluster.topology).upgraded).judge("ethereum")
+    return get_loss_table(resolve(cluster.topology).upgraded).evaluate("ethereum")
 
 
 def list_end_dates(cluster):

@@ -31,7 +31,7 @@ def plan(design):
 def list_failing(design, days, levels):
     """Return the chains that miss their N+1 or one of the `levels` after some days of fast growth."""
     table = get_loss_table(resolve(design).look_ahead(days, 0.9))
-    findings = [*table.judge_all(), *(table.judge(chain, level) for chain, level in levels.items())]
+    findings = [*table.evaluate_all(), *(table.evaluate(chain, level) for chain, level in levels.items())]
     return {finding.service for finding in findings if finding.status is Status.FAILS}
 
 

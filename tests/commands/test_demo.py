@@ -45,6 +45,6 @@ def test_it_passes_only_if_verified_and_as_predicted(
     statuses: list[str], failed_requests: float | None, matches: bool, holds: bool
 ) -> None:
     replayed = pd.DataFrame({"observed_failed_requests": [failed_requests], "matches": [matches]})
-    summary = demo._judge(pd.DataFrame({"status": statuses}), replayed)
+    summary = demo._evaluate(pd.DataFrame({"status": statuses}), replayed)
     assert summary["holds"] is holds
     assert len(summary["not_run"]) == statuses.count("not run")

@@ -106,7 +106,7 @@ def test_private_instance_is_unreachable_without_vpn(tmp_path: Path) -> None:
             with TalosClient(address, None, dial=cluster.target().dial, timeout_s=0.5) as client:
                 with pytest.raises(TalosError) as caught:
                     await asyncio.to_thread(client.version)
-                assert caught.value.silent
+                assert caught.value.unresponsive
         finally:
             await cluster.site.machines["rack-1"].power_off()
             await cluster.network.close()

@@ -113,7 +113,7 @@ class HealthyCluster:
         name = self.by_address[address]
         wiped = f"talos/{name}-config" in self.broken.gone and name not in self.broken.dark
         if maintenance != wiped or (not maintenance and self.is_unreachable(name)):
-            raise TalosError("UNAVAILABLE", "no answer within 4 s", address, "Version", silent=True)
+            raise TalosError("UNAVAILABLE", "no answer within 4 s", address, "Version", unresponsive=True)
         yield _FakeTalosClient(self, name)
 
     # -- AWS

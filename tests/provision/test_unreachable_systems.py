@@ -150,7 +150,7 @@ class _PoweredOffMachines:
 
     def version(self) -> None:
         self.request_count += 1
-        raise TalosError("UNAVAILABLE", "no answer within 4 s", "10.0.0.1", "Version", silent=True)
+        raise TalosError("UNAVAILABLE", "no answer within 4 s", "10.0.0.1", "Version", unresponsive=True)
 
 
 def test_probe_session_stops_after_two_timeouts(target, monkeypatch) -> None:

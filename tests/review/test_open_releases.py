@@ -13,7 +13,7 @@ from meshlab.api.analysis.promise import MonthlyAvailability
 from meshlab.commands.cli import app
 from meshlab.live.target import Target
 from meshlab.model.image_names import is_open_release
-from meshlab.model.tables.expiry import describe_fork_doubts
+from meshlab.model.tables.expiry import describe_uncertain_forks
 from meshlab.model.tables.fork_readiness import assess_workloads
 from meshlab.model.tables.forks import find_latest_release
 from meshlab.provision.bringup import plan_bringup
@@ -146,8 +146,8 @@ def test_an_answer_says_when_it_assumes_an_unconfirmed_release(set_day):
     set_day("2027-02-01")
     image = "chainsafe/lodestar:v2.1.1"
     cluster = meshlab.load("hardened").update("ethereum", consensus_image=image)
-    assert [image in note for note in describe_fork_doubts(cluster.topology, ["ethereum"])] == [True]
-    assert describe_fork_doubts(cluster.topology, ["tron"]) == []
+    assert [image in note for note in describe_uncertain_forks(cluster.topology, ["ethereum"])] == [True]
+    assert describe_uncertain_forks(cluster.topology, ["tron"]) == []
 
 
 def test_advice_names_no_release_that_is_itself_in_doubt(set_day):

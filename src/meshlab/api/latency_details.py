@@ -14,9 +14,9 @@ from meshlab.simulate.latency import (
     Choice,
     choices,
     recommend_timers,
-    stretch_topology,
     timers,
     tunnel_cost,
+    with_round_trips,
 )
 from meshlab.views.text_table import text_table
 
@@ -41,7 +41,7 @@ class LatencyDetails:
         *,
         relayed: bool,
     ) -> None:
-        topology = stretch_topology(design, **round_trips_s)
+        topology = with_round_trips(design, **round_trips_s)
         self.result = Latencies(topology, query, failed, relayed=relayed)
         self._conditions = {
             "load_per_s": query.options.load,

@@ -142,7 +142,7 @@ class ChainSummary:
 
     @cached_property
     def worst_row(self) -> LossRow | None:
-        return max(self._rows, key=lambda row: row.harm, default=None)
+        return max(self._rows, key=lambda row: row.impact_rank, default=None)
 
     @property
     def load_after_loss(self) -> float | None:
@@ -180,7 +180,7 @@ class ChainSummary:
     def _format_level(self) -> str:
         if self.survives is None:
             return "unknown"
-        falls_short = self.workload.is_blockchain and self.table.judge(self.service).status is Status.FAILS
+        falls_short = self.workload.is_blockchain and self.table.evaluate(self.service).status is Status.FAILS
         text = f"any {self.survives}" if self.survives else "nothing"
         return f"✖ {text}" if falls_short else text
 

@@ -80,7 +80,7 @@ class EvaluatedDesign:
     @property
     def failing_findings(self) -> list[ChainFinding]:
         """The findings of the chains that lack N+1, apart from a missed fork."""
-        return [finding for finding in self.upgraded.table.judge_all() if finding.status is Status.FAILS]
+        return [finding for finding in self.upgraded.table.evaluate_all() if finding.status is Status.FAILS]
 
     @cached_property
     def usual_failures(self) -> list[LossRow]:

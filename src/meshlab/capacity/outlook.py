@@ -29,7 +29,7 @@ class DatedFinding(NamedTuple):
 
 
 @dataclass(frozen=True)
-class CapacityOutlook:
+class CapacityPrediction:
     """The results of a forecast that starts on `day`. `resources` begins with the one that runs out first."""
 
     headroom: Headroom

@@ -197,10 +197,10 @@ def _answer_n_plus_one(before: EvaluatedDesign | None, after: EvaluatedDesign) -
 def _describe_level(design: EvaluatedDesign, chain: str) -> str:
     table = design.upgraded.table
     level = table.find_possible_level(chain)
-    if not level and table.judge(chain, Level.MACHINE).status is Status.FAILS:
+    if not level and table.evaluate(chain, Level.MACHINE).status is Status.FAILS:
         return "survives no loss"
     level = max(level, Level.MACHINE)
-    return f"{'survives' if table.judge(chain, level).holds else 'may survive'} any {level} loss"
+    return f"{'survives' if table.evaluate(chain, level).holds else 'may survive'} any {level} loss"
 
 
 def _describe_headroom(design: EvaluatedDesign) -> str:
@@ -219,7 +219,7 @@ def _check_chains(before: EvaluatedDesign | None, after: EvaluatedDesign) -> Ite
     for name in table.services:
         if before and name in old_names:
             yield from _check_kept_level(before, after, old_names[name], name)
-        elif (finding := table.judge(name)).status is Status.FAILS:
+        elif (finding := table.evaluate(name)).status is Status.FAILS:
             yield describe_finding(finding)
     if before is None:
         return
@@ -235,12 +235,12 @@ def _check_kept_level(
 ) -> Iterator[str]:
     old_table, table = before.upgraded.table, after.upgraded.table
     required = table.get_required_level(name)
-    finding = table.judge(name, max(required, old_table.find_kept_level(old_name)))
+    finding = table.evaluate(name, max(required, old_table.find_kept_level(old_name)))
     if finding.status is not Status.FAILS or finding.deciding_row is None:
         return
     failed_level = finding.deciding_row.loss.level or Level.NONE
     old_level = min(failed_level, old_table.get_required_level(old_name))
-    if old_table.judge(old_name, old_level).status is not Status.FAILS:
+    if old_table.evaluate(old_name, old_level).status is not Status.FAILS:
         rule = f". A change must keep its protection against the loss of a {failed_level}"
         yield describe_finding(finding) + (rule if failed_level > required else "")
         return

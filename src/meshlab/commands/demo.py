@@ -197,8 +197,8 @@ def _render(figure: object) -> bytes:
 def _write_results(output: Path, files: dict[str, bytes], *, overwrite: bool) -> None:
     # Until 0.7.0, the demo wrote no index.
     is_earlier_demo = all((output / name).is_file() for name in REPORTED_FILES)
-    vouched = files if is_earlier_demo else ()
-    write_folder(output, files, overwrite=overwrite, prune=False, vouched=vouched).log_backups(output)
+    unindexed = files if is_earlier_demo else ()
+    write_folder(output, files, overwrite=overwrite, prune=False, unindexed=unindexed).log_backups(output)
 
 
 def _is_verified(checks: pd.DataFrame) -> bool:

@@ -103,7 +103,7 @@ def _suggest_next_step(result: Simulation, spec: Path) -> list[str]:
     maintenance = result.prediction.maintenance
     if maintenance and maintenance.blocks:
         block = maintenance.blocks[0]
-        return [f"Next: resolve the wait on {block.machine} ({block.detail or block.obstacle})."]
+        return [f"Next: resolve the wait on {block.machine} ({block.detail or block.blocker})."]
     failures = (fault for fault in result.scenario.faults if fault.kind == "fail" and not fault.machine)
     if names := dict.fromkeys(name for fault in failures for name in fault.targets):
         command = shlex.join(["meshlab", "advise", str(spec), "--down", ",".join(names)])

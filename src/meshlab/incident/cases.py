@@ -95,7 +95,7 @@ def _commit_case(stage: Stage, *, overwrite: bool) -> None:
         overwrite=overwrite,
         prune=False,
         shared=set(stage.list_files()) - own_names,
-        vouched=own_names if is_from_earlier_release else (),
+        unindexed=own_names if is_from_earlier_release else (),
     )
     written.log_backups(folder)
 

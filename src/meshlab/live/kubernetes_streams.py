@@ -38,7 +38,7 @@ class CommandFailed(KubernetesError):
         self.exit_status = exit_status
 
 
-def is_kubelet_silent(error: Exception) -> bool:
+def is_kubelet_unresponsive(error: Exception) -> bool:
     """Return whether a stream timed out, or the API server could not connect to the pod's kubelet."""
     return isinstance(error, KubernetesError) and (error.code == 0 or "error dialing backend" in str(error))
 

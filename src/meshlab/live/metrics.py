@@ -21,11 +21,11 @@ _CHUNK_BYTES = 1 << 16
 
 
 class MetricsError(LiveError):
-    """The metrics could not be read. `silent` is True if the endpoint was unreachable."""
+    """The metrics could not be read. `unresponsive` is True if the endpoint was unreachable."""
 
-    def __init__(self, message: str, *, silent: bool = False) -> None:
+    def __init__(self, message: str, *, unresponsive: bool = False) -> None:
         super().__init__(message)
-        self.silent = silent
+        self.unresponsive = unresponsive
 
 
 def stream_etcd_metrics(
@@ -81,11 +81,11 @@ def stream_etcd_metrics(
             answered = True
             failures.append(f"port {port}: HTTP {response.status}")
         raise MetricsError(
-            f"cannot read etcd metrics on {address}: {'; '.join(failures)}", silent=not answered
+            f"cannot read etcd metrics on {address}: {'; '.join(failures)}", unresponsive=not answered
         )
     except urllib3.exceptions.HTTPError as error:
         raise MetricsError(
-            f"cannot read etcd metrics on {address}: {_describe_cause(error)}", silent=True
+            f"cannot read etcd metrics on {address}: {_describe_cause(error)}", unresponsive=True
         ) from None
     finally:
         pool.clear()

@@ -16,7 +16,7 @@ from meshlab.base.environment.clock import today
 from meshlab.model.assumptions.scope import Scope, compute_scope
 from meshlab.model.chains.load import ChainLoad, build_chain_load
 from meshlab.model.components.workload import Workload
-from meshlab.model.health.forks import assume_upgraded, find_missed_forks, judge_on
+from meshlab.model.health.forks import apply_forks_on, assume_upgraded, find_missed_forks
 from meshlab.model.topology import Topology
 from meshlab.model.topology_cache import cache_per_topology
 
@@ -63,7 +63,7 @@ class ResolvedDesign:
         key = (planned, self.day, self.is_upgraded)
         if key in variants:
             return variants[key]
-        running = judge_on(mark_started(without_workloads(self.spec, planned)), self.day)
+        running = apply_forks_on(mark_started(without_workloads(self.spec, planned)), self.day)
         if self.is_upgraded:
             running = assume_upgraded(running)
         if running is not self.spec:  # The cache must not keep its own key alive.

@@ -11,7 +11,7 @@ from meshlab.live.aws.errors import ErrorKind
 from meshlab.live.circuit_breaker import share_breaker
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
-from meshlab.model.network.reachability import cannot_join_cluster, describe_obstacle
+from meshlab.model.network.reachability import cannot_join_cluster, describe_blocker
 from meshlab.provision import workloads
 from meshlab.provision.adopt import (
     add_adopted_cluster_steps,
@@ -255,7 +255,7 @@ def _require_control_plane_routes(topology: Topology) -> None:
     """Reject a topology in which a worker cannot reach any control-plane node."""
     for machine in topology.machines:
         if cannot_join_cluster(topology, machine):
-            blocker = describe_obstacle(topology, machine, topology.control_plane[0])
+            blocker = describe_blocker(topology, machine, topology.control_plane[0])
             raise CannotPlan(
                 f"{machine.name} has no route to any control-plane node ({blocker}); run"
                 " `meshlab review` for fixes"

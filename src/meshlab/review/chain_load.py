@@ -25,7 +25,7 @@ def _iter_overloads(topology: Topology, *, by_proxy: bool) -> Iterator[tuple[Los
         # Most reviews need no request model, which is slow to import.
         from meshlab.simulate.verdict import headlines, row, table
 
-        worst = table.get_loss_table(design).judge(service.main.name).deciding_row
+        worst = table.get_loss_table(design).evaluate(service.main.name).deciding_row
         if not (worst and worst.is_available and worst.status is row.Status.FAILS):
             continue
         if by_proxy == (worst.bottleneck.resource is row.Resource.PROXY):

@@ -63,7 +63,7 @@ def _estimate_downtime_s(machine: Machine) -> float:
     return max(machine.boot.quantile(0.99), repair)
 
 
-def find_auto_unseal_obstacle(topology: Topology, workload: Workload) -> str:
+def find_auto_unseal_blocker(topology: Topology, workload: Workload) -> str:
     """Return why meshlab cannot give a Vault the ``awskms`` seal; empty if it can."""
     regions = {site.name for site in topology.sites if site.place == "aws-region"}
     if outside := [
@@ -77,7 +77,7 @@ def find_auto_unseal_obstacle(topology: Topology, workload: Workload) -> str:
 def check_kms_seal_placement(topology: Topology) -> Iterator[Finding]:
     """Flag an AWS KMS seal on machines to which meshlab cannot give AWS credentials."""
     for workload in (w for w in topology.workloads if w.role == "vault" and w.seal == "awskms"):
-        if blocker := find_auto_unseal_obstacle(topology, workload):
+        if blocker := find_auto_unseal_blocker(topology, workload):
             yield report_warning(
                 (workload.name,),
                 f"meshlab cannot deploy {workload.name} with the awskms seal outside EC2",
@@ -107,7 +107,7 @@ def check_manual_unseal(topology: Topology) -> Iterator[Finding]:
             "Otherwise document who is paged and how long unsealing takes."
         )
         edit: Edit | None = set_fields(workload, seal="awskms")
-        if blocker := find_auto_unseal_obstacle(topology, workload):
+        if blocker := find_auto_unseal_blocker(topology, workload):
             edit = None
             fix = (
                 "Document who is paged and how long unsealing takes, and list this rule in `accepted-risks`. "

@@ -143,7 +143,7 @@ def _describe_unknown(readiness: ForkReadiness, day: date) -> tuple[str, str]:
     if readiness.fork is None:
         message = f"the forks of {readiness.network} are unknown"
         return message, f"For each fork, {_ADD_ROW}."
-    fork = readiness.find_doubtful_fork(day) or readiness.fork
+    fork = readiness.find_uncertain_fork(day) or readiness.fork
     if readiness.client and readiness.release and readiness.release.is_exact:
         message = f"{readiness.client} {readiness.release} is not known to have {fork.describe(day)}"
         row = {

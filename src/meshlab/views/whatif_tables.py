@@ -9,7 +9,7 @@ from meshlab.base.reporting.html import Cell, html_table, keep_dates_whole, rend
 from meshlab.capacity.chains import HEADINGS, ChainSummary
 from meshlab.capacity.evaluated_design import EvaluatedDesign
 from meshlab.capacity.forecast import summarise_capacity
-from meshlab.capacity.outlook import CapacityOutlook
+from meshlab.capacity.outlook import CapacityPrediction
 from meshlab.capacity.report.chapters.redundancy import describe_status
 from meshlab.capacity.report.dates import NOTABLE_RISK
 from meshlab.capacity.report.formatting import (
@@ -50,7 +50,7 @@ class Statement(NamedTuple):
 def get_verdict(result: EvaluatedDesign) -> Statement:
     """Return the title of `Cluster.capacity` for the changed design."""
     headroom, day = result.headroom, result.resolved.day
-    forecast = CapacityOutlook(headroom, result.fits, result.resources, day, result.conditions.horizon_s)
+    forecast = CapacityPrediction(headroom, result.fits, result.resources, day, result.conditions.horizon_s)
     first = forecast.findings[0]
     if math.isfinite(first.days):
         return Statement(_BAD, first.text)

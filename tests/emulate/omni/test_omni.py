@@ -161,7 +161,7 @@ def test_talos_proxy_allows_reads_and_denies_reset(tmp_path: Path) -> None:
             ) as client:
                 with pytest.raises(TalosError) as unreachable:
                     await call(client.hostname)
-                assert unreachable.value.silent
+                assert unreachable.value.unresponsive
                 await env.omni.stop()
                 with pytest.raises(NoRouteError, match="Omni does not answer"):
                     await call(client.hostname)
@@ -316,7 +316,7 @@ def test_cut_tunnel_blocks_proxy_but_machine_stays_ready(tmp_path: Path) -> None
             ) as client:
                 with pytest.raises(TalosError) as unreachable:
                     await call(client.hostname)
-                assert unreachable.value.silent and env.master.ready
+                assert unreachable.value.unresponsive and env.master.ready
                 env.master.tunnel_cut = False
                 assert await call(client.hostname) == "master-1"
 

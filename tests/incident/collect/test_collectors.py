@@ -90,7 +90,7 @@ def test_pod_logs_fall_back_to_kubernetes_api(cluster: Topology, tmp_path: Path)
     """The previous log is fetched only for a container that has terminated before."""
 
     def fail_to_connect(machine: str) -> Any:
-        raise TalosError("UNAVAILABLE", "no answer", machine, silent=True)
+        raise TalosError("UNAVAILABLE", "no answer", machine, unresponsive=True)
 
     terminated = {"name": "vault", "lastState": {"terminated": {"exitCode": 137}}}
     pod = {"metadata": {"name": "vault-0"}, "status": {"containerStatuses": [terminated, {"name": "agent"}]}}
@@ -355,7 +355,7 @@ def test_journal_is_filtered_by_start_time(cluster: Topology, tmp_path: Path) ->
 
 def test_unresponsive_machines_are_reported(cluster: Topology, tmp_path: Path) -> None:
     def time_out(machine: str) -> Any:
-        raise TalosError("DEADLINE_EXCEEDED", "no answer", machine, "LogsContainers", silent=True)
+        raise TalosError("DEADLINE_EXCEEDED", "no answer", machine, "LogsContainers", unresponsive=True)
 
     with Journal(tmp_path / "journal.sqlite") as journal:
         journal.add("run-1", "reboot", RecordKind.INTENT)

@@ -132,7 +132,7 @@ class FakeCluster:
         pod = next(pod for pod in self.objects["pods"] if pod["metadata"]["name"] == name)
         pod.update(make_pod(name, "w2", "StatefulSet/db", ready=False))
 
-    def judge(self, *, drain=False, topology=RACK):
+    def evaluate(self, *, drain=False, topology=RACK):
         """Return ``admitted``, ``waits`` or ``stops`` for the step that takes w0 down."""
         plan = plan_reboot(topology, self.target, ["w0", "w1"], drain=drain)
         step = plan["kubernetes/drain-w0" if drain else "talos/reboot-w0"]
@@ -173,31 +173,31 @@ def fake(target, tmp_path):
 )
 def test_the_loss_of_a_node_is_judged_on_ready_pods(fake, placement, owner, storage, drain, expected):
     fake.deploy(placement, owner, storage)
-    assert fake.judge(drain=drain) == expected
+    assert fake.evaluate(drain=drain) == expected
 
 
 @pytest.mark.parametrize(("max_unavailable", "expected"), [(1, "waits"), (2, "admitted")])
 def test_a_budget_states_how_many_replicas_may_be_down(fake, max_unavailable, expected):
     fake.deploy("w0 w1! w2 w2 w1", storage="nfs")
     fake.add_budget(maxUnavailable=max_unavailable)
-    assert fake.judge() == expected
+    assert fake.evaluate() == expected
 
 
 def test_a_profile_of_the_user_sets_the_quorum(fake):
     fake.deploy("w0 w1! w2", "ReplicaSet/ledger")
     profile = PlatformProfile(name="ledger", selectors=("app=ledger",), quorum="majority")
-    assert fake.judge(topology=replace(RACK, profiles=(profile,))) == "waits"
+    assert fake.evaluate(topology=replace(RACK, profiles=(profile,))) == "waits"
 
 
 def test_an_application_that_is_only_in_the_spec_is_ignored(fake):
     designed = make_rack(make_app("db", "w0 w0 w1", controller="statefulset", storage=1e9, min_ready=2))
-    assert fake.judge(topology=designed) == "admitted"
+    assert fake.evaluate(topology=designed) == "admitted"
 
 
 def test_a_node_of_another_name_is_guarded_and_drained(fake):
     fake.node("w0")["metadata"]["name"] = "talos-x7"
     fake.deploy("talos-x7 w1! w2", storage="nfs")
-    assert fake.judge() == "waits"
+    assert fake.evaluate() == "waits"
     plan = plan_reboot(RACK, fake.target, ["w0"], drain=True)
     with pytest.raises(StepFailed, match="timed out"):
         create_operation(plan["kubernetes/drain-w0"]).perform(fake.context)
@@ -209,18 +209,18 @@ def test_the_label_and_a_failed_node_bypass_the_guard(fake):
     fake.custom["Volume"] = [{"status": {"state": "attached", "robustness": "degraded"}}]
     labels = fake.node("w0")["metadata"]["labels"]
     labels[ALLOW_LABEL] = "earlier"
-    assert fake.judge() == "waits" and f"w0 {ALLOW_LABEL}=01234567 " in fake.message
+    assert fake.evaluate() == "waits" and f"w0 {ALLOW_LABEL}=01234567 " in fake.message
     labels[ALLOW_LABEL] = "01234567"
-    assert fake.judge() == "admitted"
+    assert fake.evaluate() == "admitted"
     labels.clear()
     fake.node("w0")["status"]["conditions"][0]["status"] = "Unknown"
-    assert fake.judge() == "admitted"
+    assert fake.evaluate() == "admitted"
 
 
 @pytest.mark.parametrize("denied", ["pods", "poddisruptionbudgets", "Volume"])
 def test_what_cannot_be_read_is_not_healthy(fake, denied):
     fake.denied = denied
-    assert fake.judge() == "stops" and denied in fake.message
+    assert fake.evaluate() == "stops" and denied in fake.message
 
 
 def test_objects_that_cannot_be_imported_stop_the_run(fake, monkeypatch):
@@ -228,7 +228,7 @@ def test_objects_that_cannot_be_imported_stop_the_run(fake, monkeypatch):
         raise InputError.single("Kubernetes", "a pod is malformed")
 
     monkeypatch.setattr(RunningApplications, "from_snapshot", refuse)
-    assert fake.judge() == "stops"
+    assert fake.evaluate() == "stops"
 
 
 def test_both_guards_are_checked_again_after_a_wait(fake):
@@ -296,7 +296,7 @@ def make_postgres(**status):
 )
 def test_bundled_health_checks(fake, kind, item, expected):
     fake.custom[kind] = [item]
-    assert fake.judge() == expected
+    assert fake.evaluate() == expected
 
 
 @pytest.mark.parametrize(
@@ -315,18 +315,18 @@ def test_health_checks_of_the_user(fake, items, expr, expected):
     fake.custom = {} if items is None else {"Backup": items}
     check = HealthCheck(api_version="acme.example/v1", kind="Backup", expr=expr)
     topology = replace(RACK, profiles=(PlatformProfile(name="backups", health_checks=(check,)),))
-    assert fake.judge(topology=topology) == expected
+    assert fake.evaluate(topology=topology) == expected
     assert expected == "admitted" or "canary" not in fake.message
 
 
 def test_a_resumed_drain_does_not_wait_for_its_own_effects(fake):
     fake.deploy("- w0 w1 w2 w2", storage="nfs")
     fake.custom["Volume"] = [{"status": {"state": "attached", "robustness": "degraded"}}]
-    assert fake.judge(drain=True) == "waits"
+    assert fake.evaluate(drain=True) == "waits"
     fake.journal_rows.append(SimpleNamespace(step="kubernetes/drain-w0", kind=RecordKind.INTENT))
-    assert fake.judge(drain=True) == "admitted"
+    assert fake.evaluate(drain=True) == "admitted"
     fake.objects["pods"][2]["status"]["conditions"][0]["status"] = "False"
-    assert fake.judge(drain=True) == "waits"
+    assert fake.evaluate(drain=True) == "waits"
 
 
 def test_a_drain_evicts_stateful_replicas_one_by_one(fake):

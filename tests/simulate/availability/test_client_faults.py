@@ -17,7 +17,7 @@ from meshlab.model import InputError, Interval, State, Timeline, UnknownComponen
 from meshlab.model.chains.halts import load_public_outages
 from meshlab.model.chains.replicas import list_replicas
 from meshlab.model.chains.settings import UnsupportedClient
-from meshlab.model.health.forks import find_missed_forks, judge_as_observed
+from meshlab.model.health.forks import apply_observed_forks, find_missed_forks
 from meshlab.model.resolved_design import resolve
 from meshlab.model.tables.chain_clients import list_clients
 from meshlab.model.tables.loading import load_clients
@@ -217,7 +217,7 @@ def test_an_incident_is_judged_at_its_date_and_by_its_evidence(monkeypatch) -> N
 
     def lacks_fork(epoch: float | None, state: State) -> bool:
         observed = Timeline("observed", 60, (Interval("ethereum", state, 0, 60),), epoch=epoch)
-        return bool(find_missed_forks(judge_as_observed(outdated, observed)))
+        return bool(find_missed_forks(apply_observed_forks(outdated, observed)))
 
     assert lacks_fork(AFTER_THE_FORK, State.DOWN)
     assert not lacks_fork(AFTER_THE_FORK, State.UP)

@@ -18,9 +18,9 @@ from meshlab.simulate.latency import (
     choices,
     latency,
     recommend_timers,
-    stretch_topology,
     timers,
     tunnel_cost,
+    with_round_trips,
 )
 from meshlab.simulate.paths.commit import Replication
 from meshlab.simulate.paths.queueing import Queue
@@ -277,7 +277,7 @@ def test_simulated_failover_adds_two_vote_rounds() -> None:
 
     The median of 1,000 leader failures has a standard error of about 1 %, so 6 % exceeds five standard errors.
     """
-    far = stretch_topology(reference(), masters=0.09)
+    far = with_round_trips(reference(), masters=0.09)
     group = far.raft_group("etcd")
     failovers = sample_failovers(far, replace(group, heartbeat=0.1, election=1.0), 1_000)
     elected, serving = (
@@ -297,13 +297,13 @@ def test_the_chosen_timers_do_not_depend_on_sampling(
     round_trip_s: float, expected: tuple[float, float]
 ) -> None:
     """These pairs are also the fastest, or within 10 % of it, by the p99 of 1,000 failovers each."""
-    far = stretch_topology(reference(), masters=round_trip_s)
+    far = with_round_trips(reference(), masters=round_trip_s)
     tried = choices(far, far.raft_group("etcd"), samples=1)
     assert [(choice.heartbeat, choice.election) for choice in tried if choice.chosen] == [expected]
 
 
 def test_chosen_timers_are_fast_and_follow_etcd_guide() -> None:
-    far = stretch_topology(reference(), masters=0.09)
+    far = with_round_trips(reference(), masters=0.09)
     tried = choices(far, far.raft_group("etcd"), samples=300)
     [best] = [choice for choice in tried if choice.chosen]
     assert 0.045 <= best.heartbeat <= 0.135
@@ -315,7 +315,7 @@ def test_chosen_timers_are_fast_and_follow_etcd_guide() -> None:
 
 def test_stretch_changes_only_requested_links() -> None:
     cluster = reference()
-    far = stretch_topology(cluster, masters=0.09, workers=0.02)
+    far = with_round_trips(cluster, masters=0.09, workers=0.02)
     between = far.link_between("master-1", "master-2")
     uplink = far.link_between("worker-1", "master-3")
     assert between is not None and uplink is not None

@@ -130,7 +130,7 @@ def test_the_loss_of_a_proxy_fails_every_request_but_has_no_level() -> None:
     table = get_loss_table(resolve(SPARE.update(CHAIN, proxy=PROXY).topology))
     [row] = [row for row in table.list_rows(CHAIN) if row.loss.kind == "proxy"]
     assert (row.loss.name, row.failed_fraction, row.loss.level) == ("tron-proxy", 1, None)
-    assert table.judge(CHAIN).holds
+    assert table.evaluate(CHAIN).holds
 
 
 def test_the_proxys_outages_are_saved(tmp_path) -> None:

@@ -42,7 +42,7 @@ from meshlab.model.network.internet import list_uplink_assumptions
 from meshlab.model.network.reachability import cannot_join_cluster
 from meshlab.model.omissions import list_omissions
 from meshlab.model.resolved_design import resolve
-from meshlab.model.tables.expiry import describe_fork_doubts
+from meshlab.model.tables.expiry import describe_uncertain_forks
 from meshlab.review.blockers import describe_blockers, describe_coming_fork
 from meshlab.review.interface import join_names
 from meshlab.simulate.availability.exact.services import (
@@ -216,7 +216,7 @@ class Availability(Result):
         chains = {chain.name for name in self.services for chain in list_needed_chains(self._topology, name)}
         upgraded = self._assume_upgraded() or self
         notes = (
-            *describe_fork_doubts(self._topology, chains),
+            *describe_uncertain_forks(self._topology, chains),
             *list_shared_services(self._topology),
             *availability_notes(self.services),
             *(failover_assumptions(self._topology) if self.includes_applications else self.coverage.notes),

@@ -38,7 +38,7 @@ from meshlab.capacity.forecast.projection import SINGLE_NODE, count_horizon_days
 from meshlab.capacity.forecast.request_forecast import iter_all_forecasts
 from meshlab.capacity.forecast.volume_limits import describe_small_requests
 from meshlab.capacity.inputs import describe_unused_inputs
-from meshlab.capacity.outlook import CapacityOutlook, DatedFinding
+from meshlab.capacity.outlook import CapacityPrediction, DatedFinding
 from meshlab.capacity.report.dates import Runout
 from meshlab.capacity.report.formatting import DAYS, MOST_YEARS, to_sentence
 from meshlab.capacity.usage.limits import ETCD_QUOTA_BYTES
@@ -190,9 +190,9 @@ class Capacity(Result):
         return self._statements[0].text
 
     @cached_property
-    def _outlook(self) -> CapacityOutlook:
+    def _outlook(self) -> CapacityPrediction:
         resources = [runout.resource for runout in self._runouts]
-        return CapacityOutlook(self.headroom, self._fits, resources, self._day, self._horizon_s)
+        return CapacityPrediction(self.headroom, self._fits, resources, self._day, self._horizon_s)
 
     @cached_property
     def _statements(self) -> list[DatedFinding]:

@@ -24,7 +24,7 @@ from meshlab.capacity.usage.readings import list_request_notes
 from meshlab.model import Topology
 from meshlab.model.assumptions.platform_notes import list_shared_services
 from meshlab.model.resolved_design import resolve
-from meshlab.model.tables.expiry import describe_fork_doubts
+from meshlab.model.tables.expiry import describe_uncertain_forks
 from meshlab.review.blockers import describe_blockers
 from meshlab.simulate.verdict.headlines import describe_survival
 from meshlab.simulate.verdict.table import get_loss_table
@@ -87,7 +87,7 @@ class Chains(Result):
         notes: list[str] = [*as_warnings(f"{text}." for text in warnings if text)]
         notes += [f"{item.describe()}." for item in self._outcomes if not item.is_outside]
         chains = [row.workload for row in self._rows]
-        notes += describe_fork_doubts(spec, [chain.name for chain in chains])
+        notes += describe_uncertain_forks(spec, [chain.name for chain in chains])
         notes += mark_scope_notes(self._design.coverage)
         notes += list_shared_services(running)
         notes += describe_halts(chain for chain in chains if chain.is_blockchain)

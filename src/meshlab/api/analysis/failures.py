@@ -206,7 +206,7 @@ class SteadyState(Result):
         """Show the chains and then the other services, each with those that are down or unknown first."""
         frame = self.to_frame()
         workloads = self._outcome.workloads
-        impact = {name: workloads[name].harm if name in workloads else () for name in self.states}
+        impact = {name: workloads[name].impact_rank if name in workloads else () for name in self.states}
         serving = {name for name, state in self.states.items() if state.serving and name not in self.unknown}
         names = most_affected(self._topology, impact, None)
         names.sort(key=lambda name: (name in serving, self.states[name] is State.UP))
@@ -271,7 +271,7 @@ class SteadyState(Result):
             return most
         # Each kind of replica is tried as the first to fail. The others follow, worst single loss first.
         singles = get_loss_table(self._outcome.design).list_rows(row.service, Level.MACHINE)
-        singles.sort(key=lambda single: single.harm, reverse=True)
+        singles.sort(key=lambda single: single.impact_rank, reverse=True)
         kinds = [[loss.name for loss in single.losses if loss.name in row.survivors] for single in singles]
         orders = [list(dict.fromkeys(chain(first, *kinds))) for first in kinds if first]
 

@@ -262,7 +262,7 @@ def _describe_spare_requests(design: ResolvedDesign, names: Collection[str]) -> 
     """Say how many more requests each of the named chains can take with N+1, those with the least headroom first."""
     table = get_loss_table(design)
     sentences: list[tuple[float, str]] = []
-    for finding in table.judge_all():
+    for finding in table.evaluate_all():
         if not any(name in names for name in design.topology.platform.list_service_members(finding.service)):
             continue
         if finding.status is Status.FAILS:

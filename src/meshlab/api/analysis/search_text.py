@@ -208,7 +208,7 @@ class SearchWording:
         table = get_loss_table(resolve(design.topology, scorer.day).upgraded)
         for chain, score in design.chains.items():
             if not score.keeps_level:
-                finding = table.judge(chain, scorer.levels[chain])
+                finding = table.evaluate(chain, scorer.levels[chain])
                 yield WarningNote(
                     f"{capitalize(describe_finding(finding))}. The current design survives that."
                 )

@@ -45,10 +45,10 @@ from meshlab.simulate.requests.course import (
 )
 from meshlab.simulate.requests.model import ChainRequests, describe_unknown_requests
 from meshlab.simulate.run.maintenance_outlook import (
-    BlockOutlook,
+    BlockPrediction,
     Interruption,
     MaintenanceOutlook,
-    NodeOutlook,
+    NodePrediction,
 )
 from meshlab.simulate.run.prediction import Prediction
 from meshlab.simulate.run.run import simulate
@@ -405,11 +405,11 @@ class Simulation(Result):
         >>> meshlab.reference().simulate("rolling-upgrade", replicates=3).blocks()["workload"].iloc[0]
         'vault-server'
         """
-        return _tabulate_records(BlockOutlook, self._get_maintenance().blocks)
+        return _tabulate_records(BlockPrediction, self._get_maintenance().blocks)
 
     def nodes(self) -> pd.DataFrame:
         """Return each node of a drain or rolling operation, in order, with its outcome, times and drain duration."""
-        return _tabulate_records(NodeOutlook, self._get_maintenance().nodes)
+        return _tabulate_records(NodePrediction, self._get_maintenance().nodes)
 
     def _get_maintenance(self) -> MaintenanceOutlook:
         if self.prediction.maintenance is None:

@@ -62,7 +62,7 @@ def write_folder(
     overwrite: bool = False,
     prune: bool = True,
     shared: Collection[str] = (),
-    vouched: Collection[str] = (),
+    unindexed: Collection[str] = (),
     private: Collection[str] = (),
     hint: str = _OVERWRITE_HINT,
 ) -> WrittenFolder:
@@ -74,7 +74,13 @@ def write_folder(
         for name, content in files.items():
             stage.write(name, content, private=name in private)
         return commit_generated(
-            stage, index=index, overwrite=overwrite, prune=prune, shared=shared, vouched=vouched, hint=hint
+            stage,
+            index=index,
+            overwrite=overwrite,
+            prune=prune,
+            shared=shared,
+            unindexed=unindexed,
+            hint=hint,
         )
 
 
@@ -85,7 +91,7 @@ def commit_generated(
     overwrite: bool = False,
     prune: bool = True,
     shared: Collection[str] = (),
-    vouched: Collection[str] = (),
+    unindexed: Collection[str] = (),
     unedited: Collection[str] = (),
     hint: str = _OVERWRITE_HINT,
 ) -> WrittenFolder:
@@ -102,7 +108,7 @@ def commit_generated(
     shared
         Files that the user may edit, and whose new content is derived from their present one. They need no consent,
         and are neither indexed nor removed.
-    vouched
+    unindexed
         Files of a release that wrote no index. They need no consent, but nothing shows whether they were edited.
         So they get a backup if they change, and are never removed.
     unedited
@@ -134,12 +140,12 @@ def commit_generated(
     for name in at_risk:
         if name in earlier and not overwrite:
             problems.append(Problem(str(folder / name), 0, 0, "was edited after meshlab wrote it", hint))
-        elif name not in vouched and not overwrite:
+        elif name not in unindexed and not overwrite:
             problems.append(Problem(str(folder / name), 0, 0, "exists, and meshlab did not write it", hint))
     if problems:
         raise InputError(problems)
 
-    others = sorted({*earlier, *vouched} - {*names, *shared, index})
+    others = sorted({*earlier, *unindexed} - {*names, *shared, index})
     others = [name for name in others if (folder / name).is_file() and not find_blocking_parent(folder, name)]
     stale = others if prune else []
     removed = [name for name in stale if _is_removable(folder / name, earlier.get(name))]
@@ -168,7 +174,7 @@ def add_files(
             files,
             overwrite=overwrite,
             prune=False,
-            vouched=files if is_earlier_output else (),
+            unindexed=files if is_earlier_output else (),
             private=files if private else (),
         )
     written.log_backups(folder)
@@ -188,9 +194,9 @@ def write_document(files: Mapping[Path, Content], *, overwrite: bool = False) ->
             text = document.read_bytes() if document.is_file() else b""
         # Earlier releases wrote no index, but each of their documents names the program or links to a companion.
         is_earlier_output = any(word.encode() in text for word in {"meshlab", *contents} - {document.name})
-        vouched = contents if is_earlier_output else ()
+        unindexed = contents if is_earlier_output else ()
         written = write_folder(
-            folder, contents, index=index, overwrite=overwrite, prune=False, vouched=vouched
+            folder, contents, index=index, overwrite=overwrite, prune=False, unindexed=unindexed
         )
     written.log_backups(folder)
 

@@ -111,7 +111,7 @@ def _list_repairs(outcome: Outcome, row: LossRow) -> list[str]:
     """Return the failed sites, zones and connections whose return would help a chain."""
     places = (name for name in outcome.down if outcome.topology[name].kind not in ("machine", "workload"))
     repaired = {name: outcome.settle_rows(sorted(set(outcome.down) - {name})) for name in places}
-    return [name for name, rows in repaired.items() if rows[row.service].harm < row.harm]
+    return [name for name, rows in repaired.items() if rows[row.service].impact_rank < row.impact_rank]
 
 
 def _has_slow_hardware(outcome: Outcome, row: LossRow) -> bool:

@@ -35,7 +35,7 @@ from meshlab.model import Firewall, Machine, Site, Topology, Workload
 from meshlab.model.chains.replicas import get_pod_limit
 from meshlab.model.chains.serving import list_loaded_machines
 from meshlab.model.components.offers import Offer
-from meshlab.model.network.reachability import cannot_join_cluster, describe_obstacle, lacks_route
+from meshlab.model.network.reachability import cannot_join_cluster, describe_blocker, lacks_route
 from meshlab.model.topology import get_stated_components
 from meshlab.review.table import review
 
@@ -78,7 +78,7 @@ def _explain_isolation(topology: Topology, machine: Machine) -> str:
     node = topology.control_plane[0]
     if topology.overlay is None and lacks_route(topology, machine, node):
         return "a server there cannot reach the control plane without KubeSpan (`overlay` and `discovery`)"
-    blocker = describe_obstacle(topology, machine, node)
+    blocker = describe_blocker(topology, machine, node)
     return f"a server there cannot join, because {blocker.replace(machine.name, 'it', 1)}"
 
 

@@ -166,7 +166,9 @@ class Sizing:
             kept = tuple(name for name in chain.machines if name not in candidates[: index + 1])
             variant = design.with_component(with_machines(chain, kept))
             today = get_loss_table(resolve(variant, self.day).upgraded)
-            return not all(t.judge(chain.name, level).holds for t in (self._get_last_table(variant), today))
+            return not all(
+                t.evaluate(chain.name, level).holds for t in (self._get_last_table(variant), today)
+            )
 
         return sorted(candidates[: bisect_left(range(len(candidates)), True, key=is_needed)])
 
@@ -200,7 +202,7 @@ class Sizing:
             text += f" outside pool {first_few(unfixed_pools)}"
         if self.headroom.coverage and self.headroom.coverage.missing:
             text += ", for the imported workloads only,"
-        unproven = [finding.service for finding in table.judge_all() if not finding.holds]
+        unproven = [finding.service for finding in table.evaluate_all() if not finding.holds]
         if names := list(dict.fromkeys((*(blocker.row.service for blocker in self.blockers), *unproven))):
             text += f", except for the requests to {first_few(names)},"
         return text

@@ -167,7 +167,7 @@ class ClusterDemand:
         table = get_loss_table(self.resolved)
         names = {loss.name for loss in losses}
         failing: dict[str, list[str]] = defaultdict(list)
-        for finding in table.judge_all():
+        for finding in table.evaluate_all():
             for row in table.list_rows(finding.service):
                 lost = names.intersection(loss.name for loss in row.losses if loss.level)
                 if lost and (row.is_available or row in finding.rows) and row.status is Status.FAILS:

@@ -86,7 +86,7 @@ def _find_overload(design: ResolvedDesign, service: str, last_day: int, growth: 
 def list_possible_overloads(design: ResolvedDesign) -> list[str]:
     """Return a warning for each chain of unknown load whose whole measured CPU use would not fit after a loss."""
     warnings = []
-    for finding in get_loss_table(design).judge_all():
+    for finding in get_loss_table(design).evaluate_all():
         row = finding.deciding_row
         if finding.status is not Status.UNKNOWN or row is None or not row.survivors:
             continue

@@ -212,7 +212,7 @@ class _HeadroomBuilder:
         return replace(headroom, remarks=tuple(self._iter_remarks(headroom)))
 
     def _list_unproven_chains(self) -> tuple[str, ...]:
-        findings = (finding for table in self._tables for finding in table.judge_all())
+        findings = (finding for table in self._tables for finding in table.evaluate_all())
         return tuple(dict.fromkeys(finding.service for finding in findings if not finding.holds))
 
     def _rank(self, pool: PoolHeadroom) -> tuple[Date, bool, int]:
@@ -359,7 +359,7 @@ class _HeadroomBuilder:
         if not last.services:
             return f"N+1 capacity for the loss of any one {domains} holds {period}"
         for table in (today, last):
-            if not all(finding.holds for finding in table.judge_all()):
+            if not all(finding.holds for finding in table.evaluate_all()):
                 return f"The pods have spare capacity {period}, but {continue_sentence(describe_survival(table))}"
         if not today.services:
             return f"N+1 capacity holds {period}; then {continue_sentence(describe_survival(last))}"

@@ -60,7 +60,7 @@ def list_promises(table: LossTable, services: Mapping[str, ServiceAvailability])
     if not table.design.topology.users:
         return ()
     promises: list[GroupPromise] = []
-    for finding in table.judge_all():
+    for finding in table.evaluate_all():
         if finding.rows and (result := services.get(finding.service)):
             promises += _iter_promises(finding.rows, result.upgraded or result)
     groups = list(dict.fromkeys(promise.group for promise in promises))

@@ -84,7 +84,7 @@ def latency(
     from meshlab.api.analysis.latency import Latencies, ScenarioLatency, build_query
     from meshlab.api.analysis.scenario_arguments import build_scenario
     from meshlab.api.latency_details import LatencyDetails
-    from meshlab.simulate.latency import stretch_topology
+    from meshlab.simulate.latency import with_round_trips
 
     check_plot_file(plot)
     design = load_topology(spec)
@@ -92,7 +92,7 @@ def latency(
         "masters": _parse_round_trip("--control-plane-rtt", control_plane_rtt),
         "workers": _parse_round_trip("--worker-rtt", worker_rtt),
     }
-    topology = stretch_topology(design, **round_trips_s)
+    topology = with_round_trips(design, **round_trips_s)
     failed_names = split_list_option(without)
     endpoints = split_list_option([between])
     if between and (len(endpoints) != 2 or request):

@@ -230,8 +230,8 @@ def _close_source(source: ArtifactSource) -> tuple[()]:
 
 def _is_unreachable(error: Exception) -> bool:
     """Distinguish a missing response from an error response. Each client signals this differently."""
-    if (silent := getattr(error, "silent", None)) is not None:
-        return bool(silent)
+    if (unresponsive := getattr(error, "unresponsive", None)) is not None:
+        return bool(unresponsive)
     return (
         isinstance(error, (NoResponseError, ProbePathError, NoRouteError, TimeoutError, ConnectionError))
         or getattr(error, "code", "") in ("UNAVAILABLE", "DEADLINE_EXCEEDED")

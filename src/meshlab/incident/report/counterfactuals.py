@@ -34,7 +34,7 @@ from meshlab.incident.report.designs import (
 from meshlab.incident.report.runs import Conditions, Run, Unserved
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import InputError, Topology
-from meshlab.review.vault import find_auto_unseal_obstacle
+from meshlab.review.vault import find_auto_unseal_blocker
 from meshlab.simulate.requests.course import RequestCourse
 from meshlab.simulate.scenario.kinds.requests import RequestFaultKind
 from meshlab.simulate.scenario.kinds.table import KINDS
@@ -155,7 +155,7 @@ def with_kms_unseal(topology: Topology) -> Topology:
 def can_use_kms(topology: Topology) -> bool:
     """Return False if `plan` would refuse the AWS KMS seal, because Vault runs outside EC2."""
     vaults = (workload for workload in topology.workloads if workload.role == "vault")
-    return not any(find_auto_unseal_obstacle(topology, vault) for vault in vaults)
+    return not any(find_auto_unseal_blocker(topology, vault) for vault in vaults)
 
 
 def with_pre_vote(topology: Topology) -> Topology:

@@ -145,7 +145,7 @@ def commit_analysis(
         overwrite=overwrite,
         prune=False,
         shared=replaceable,
-        vouched=user_edited,
+        unindexed=user_edited,
         unedited=unedited,
         hint=hint,
     )

@@ -35,7 +35,7 @@ class OmniError(LiveError):
         return self.code in UNKNOWN_OUTCOME_CODES
 
     @property
-    def silent(self) -> bool:
+    def unresponsive(self) -> bool:
         """Whether Omni was unreachable or timed out."""
         return self.code in ("UNAVAILABLE", "DEADLINE_EXCEEDED")
 

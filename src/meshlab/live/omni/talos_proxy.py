@@ -67,7 +67,12 @@ class OmniProxyChannel(Channel):
             return NoRouteError(f"Omni does not answer, so the state of {node or self.host} is unknown")
         auth_rejected = code == "UNAUTHENTICATED"
         return TalosError(
-            code, message, node or self.host, method, silent=unresponsive, certificate_rejected=auth_rejected
+            code,
+            message,
+            node or self.host,
+            method,
+            unresponsive=unresponsive,
+            certificate_rejected=auth_rejected,
         )
 
     def reconnect_if_stalled(self, sent_at: float) -> None:

@@ -219,6 +219,6 @@ class TalosChannel(Channel):
             message,
             node or self.host,
             method,
-            silent=unresponsive,
+            unresponsive=unresponsive,
             certificate_rejected=certificate_rejected,
         )

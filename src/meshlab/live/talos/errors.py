@@ -14,7 +14,7 @@ class TalosError(LiveError):
         The error message from Talos.
     node
         The target machine, as passed by the caller.
-    silent
+    unresponsive
         Whether the call timed out, as with a powered-off machine. False for a refused connection.
     certificate_rejected
         Whether either side rejected the other's certificate.
@@ -27,7 +27,7 @@ class TalosError(LiveError):
         node: str,
         method: str = "",
         *,
-        silent: bool = False,
+        unresponsive: bool = False,
         certificate_rejected: bool = False,
     ) -> None:
         call = f"{method}: " if method else ""
@@ -36,7 +36,7 @@ class TalosError(LiveError):
         self.message = message
         self.node = node
         self.method = method
-        self.silent = silent
+        self.unresponsive = unresponsive
         self.certificate_rejected = certificate_rejected
 
     @property

@@ -18,7 +18,7 @@ from meshlab.model.components.workload import AbandonedRequests, Connections, Pr
 from meshlab.model.platform.chain_service import ChainService
 from meshlab.model.profiles.clients import get_deployment
 from meshlab.model.profiles.deployment import HEAD_REQUEST_TIMEOUT_S, PROBE_FAILURE_THRESHOLD, PROBE_PERIOD_S
-from meshlab.model.profiles.readiness import MAX_EXCUSED_PROBES
+from meshlab.model.profiles.readiness import MAX_TOLERATED_PROBES
 from meshlab.model.tables.chain_clients import list_clients
 from meshlab.model.tables.loading import load_latency_table
 
@@ -174,8 +174,8 @@ def find_queued_probe(workload: Workload) -> QueuedProbe | None:
     client = get_deployment(workload).client
     if not client.probes_rpc_port:
         return None
-    excused_probes = MAX_EXCUSED_PROBES if client.height_command else 0
-    return QueuedProbe(failure_threshold=excused_probes + PROBE_FAILURE_THRESHOLD)
+    tolerated_probes = MAX_TOLERATED_PROBES if client.height_command else 0
+    return QueuedProbe(failure_threshold=tolerated_probes + PROBE_FAILURE_THRESHOLD)
 
 
 def _find_first[Value](values: Iterable[Value | None]) -> Value | None:

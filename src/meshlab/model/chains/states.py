@@ -31,10 +31,10 @@ from meshlab.model.profiles import CHAINS
 
 MIN_LIMIT_S = 60.0
 """The shortest period that shows a trend or a gap. It is also the limit of the lag if the chain is unknown."""
-NORMAL_PACE = (0.8, 1.2)
+NORMAL_SPEED_RANGE = (0.8, 1.2)
 """The range of a chain's speed, as a share of its nominal rate. Producers miss slots. An estimate."""
-_MIN_NORMAL_SPEED, _MAX_NORMAL_SPEED = NORMAL_PACE
-SYNC_PACE = 15.0
+_MIN_NORMAL_SPEED, _MAX_NORMAL_SPEED = NORMAL_SPEED_RANGE
+SYNC_SPEED = 15.0
 """Only a sync is this much faster than the nominal rate. A private Ethereum network can be 12 times as fast."""
 STEADY_GROWTH = 0.05
 """A lag that changes by less than this many seconds per second is steady."""
@@ -442,13 +442,13 @@ def _is_syncing(
     """Return whether the height rises far faster than any chain's, both at a reading and over a window."""
     last = _find_window_end(times, index, window_s)
     first = min(index, _find_window_start(times, last, window_s))
-    if (_get_speed(readings[first], readings[last], block_s) or 0.0) < SYNC_PACE:
+    if (_get_speed(readings[first], readings[last], block_s) or 0.0) < SYNC_SPEED:
         return False
     # Near the end, the window reaches back, and may include one jump to the head.
     if first < index:
         step_speeds = (_get_speed(*pair, block_s) for pair in pairwise(readings[first : last + 1]))
         speeds = [speed for speed in step_speeds if speed]
-        if speeds and median_low(speeds) < SYNC_PACE:
+        if speeds and median_low(speeds) < SYNC_SPEED:
             return False
     step = min(index, len(times) - 2)
     speed = _get_speed(readings[step], readings[step + 1], block_s)

@@ -65,7 +65,7 @@ def describe_missed_fork(readiness: ForkReadiness) -> str:
     return f"{readiness.client} {readiness.release} lacks the fork {_get_first_missed_fork(readiness).describe()}"
 
 
-def judge_on(topology: Topology, day: date) -> Topology:
+def apply_forks_on(topology: Topology, day: date) -> Topology:
     """Return the topology as it is on `day`, unless it already has a date."""
     clients = [readiness for _, readiness in _list_outdated_clients(topology)]
     if topology.inputs.day or all(_is_missed(item, day) == _is_missed(item, today()) for item in clients):
@@ -80,7 +80,7 @@ def assume_upgraded(topology: Topology) -> Topology:
     return replace(topology, inputs=replace(topology.inputs, day=date.min))
 
 
-def judge_as_observed(topology: Topology, observed: Timeline) -> Topology:
+def apply_observed_forks(topology: Topology, observed: Timeline) -> Topology:
     """Return the topology as it was at the start of an incident.
 
     A chain that was seen to serve had its forks, whatever image the spec states. Without a date, that is assumed.
@@ -92,4 +92,6 @@ def judge_as_observed(topology: Topology, observed: Timeline) -> Topology:
         if _is_missed(readiness, day)
         for interval in observed.get_intervals(name)
     )
-    return judge_on(topology, date.min if any(interval.state.serving for interval in intervals) else day)
+    return apply_forks_on(
+        topology, date.min if any(interval.state.serving for interval in intervals) else day
+    )

@@ -48,7 +48,7 @@ def can_never_connect(topology: Topology, a: Machine, b: Machine) -> bool:
     return lacks_route(topology, a, b) or bool(find_closed_port(topology, a, b))
 
 
-def describe_obstacle(topology: Topology, a: Machine, b: Machine) -> str:
+def describe_blocker(topology: Topology, a: Machine, b: Machine) -> str:
     """Return why two machines can never connect; empty if they can."""
     if lacks_route(topology, a, b):
         reason = (
@@ -178,7 +178,7 @@ def describe_missing_path(topology: Topology, a: str, b: str) -> str:
     if a == b:
         return ""
     machines = topology.machine(a), topology.machine(b)
-    if blocker := describe_obstacle(topology, *machines):
+    if blocker := describe_blocker(topology, *machines):
         return blocker
     if port := find_closed_pod_port(topology, *machines):
         return f"a firewall blocks {port} between {a} and {b}"

@@ -116,7 +116,7 @@ def _configure(settings: NodeSettings) -> NodeDefaults:
         defaults["--ws.origins"] = "*"
     if geth.get("--config"):
         defaults |= _OVER_CONFIG_FILE
-    notes = list(_list_doubtful_options(settings, geth))
+    notes = list(_list_uncertain_options(settings, geth))
     if settings.network == PRIVATE_NETWORK:
         network = _join_private_network(settings, geth)
         notes = [*_list_missing_inputs(settings, geth), *notes]
@@ -141,7 +141,7 @@ def _require_effective_config(settings: NodeSettings, geth: Options) -> None:
                 )
 
 
-def _list_doubtful_options(settings: NodeSettings, geth: Options) -> Iterator[str]:
+def _list_uncertain_options(settings: NodeSettings, geth: Options) -> Iterator[str]:
     if "eth" not in re.split(r"[,\s]+", ",".join(list_values(geth.get("--http.api", DEFAULT_NAMESPACES)))):
         yield "`status` and rollouts cannot read geth's head: add eth to --http.api"
     if geth.get("--http.vhosts") is False:

@@ -18,7 +18,7 @@ from meshlab.model.profiles.deployment import PROBE_PERIOD_S
 
 MAX_SILENCE_S = 300
 """A replica that was only overloaded for so long drains its queue outside the Service, and then returns."""
-MAX_EXCUSED_PROBES = MAX_SILENCE_S // PROBE_PERIOD_S
+MAX_TOLERATED_PROBES = MAX_SILENCE_S // PROBE_PERIOD_S
 STOPPING_FILE = "/tmp/meshlab-stopping"
 """The probe fails once this file exists."""
 PHASE_FILE = "/tmp/meshlab-readiness"
@@ -62,7 +62,7 @@ def build_readiness_script(head_command: str, max_head_age_s: int, height_comman
     progress_check = ""
     if height_command:
         progress_check = _PROGRESS_CHECK.format(
-            file=PHASE_FILE, command=height_command, max_count=MAX_EXCUSED_PROBES
+            file=PHASE_FILE, command=height_command, max_count=MAX_TOLERATED_PROBES
         )
     head_check = _HEAD_CHECK.format(file=PHASE_FILE, limit=max_head_age_s)
     return _STOP_CHECK + progress_check + head_command + head_check

@@ -86,7 +86,7 @@ def describe_expired(facts: Sequence[Fact], max_subjects: int = _MAX_SUBJECTS) -
     return f"expired facts: {'; '.join(topics)}"
 
 
-def describe_fork_doubts(topology: Topology, workloads: Collection[str]) -> list[str]:
+def describe_uncertain_forks(topology: Topology, workloads: Collection[str]) -> list[str]:
     """Return notes for an answer that counts some chains as following their networks, if that is uncertain."""
     try:
         facts = list_chain_facts(topology)
@@ -96,7 +96,7 @@ def describe_fork_doubts(topology: Topology, workloads: Collection[str]) -> list
     notes = []
     is_accepted = any(risk.rule == "chain-forks-unknown" for risk in topology.accepted_risks)
     for workload, readiness in clients:
-        fork = readiness.find_doubtful_fork(today())
+        fork = readiness.find_uncertain_fork(today())
         if fork and workload.name in workloads and not is_accepted:
             notes.append(f"This assumes that {readiness.image} has {fork.name}, which is not confirmed.")
     if expired := select_expired(fact for fact in facts if fact.subject in workloads):

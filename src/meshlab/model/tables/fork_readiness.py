@@ -72,7 +72,7 @@ class ForkReadiness:
         newest = max(filter(None, candidates), default=None)
         return None if any(_compare(newest, row) == "lacks" for row in self.missed) else newest
 
-    def find_doubtful_fork(self, day: date) -> Fork | None:
+    def find_uncertain_fork(self, day: date) -> Fork | None:
         """Return the last unconfirmed fork that is near or past, if the verdict on a stated image is unknown."""
         if self.verdict != "unknown" or not self.image:
             return None
@@ -86,7 +86,7 @@ class ForkReadiness:
         So does a release of which it is unknown whether it has the fork.
         """
         if not self.missed:
-            return "warning" if self.find_doubtful_fork(day) else "info"
+            return "warning" if self.find_uncertain_fork(day) else "info"
         days_left = self.missed[0].fork.count_days_left(day)
         if days_left <= 0:
             return "error"

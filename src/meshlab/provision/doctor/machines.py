@@ -102,7 +102,7 @@ def _check_fingerprint(context: OperationContext, machine: Machine) -> Iterator[
         ) as client:
             client.talos_version()
     except TalosError as error:
-        yield CheckResult(check_id, "unknown" if error.silent else "fail", error.message, fix)
+        yield CheckResult(check_id, "unknown" if error.unresponsive else "fail", error.message, fix)
     else:
         yield CheckResult(check_id, "pass", "the certificate matches the target file")
 

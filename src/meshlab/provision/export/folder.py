@@ -125,7 +125,7 @@ def write_export(
             index=INDEX_FILE,
             overwrite=overwrite,
             shared=(IGNORE_FILE, *_OWNERS_FILES),
-            vouched=_list_unindexed_files(folder),
+            unindexed=_list_unindexed_files(folder),
             hint=_CONFLICT_HINT,
         )
 

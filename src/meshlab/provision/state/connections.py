@@ -198,7 +198,7 @@ class Connections:
         from meshlab.live.omni.client import OmniError
 
         with (
-            self._with_breaker(_OMNI, lambda error: isinstance(error, OmniError) and error.silent),
+            self._with_breaker(_OMNI, lambda error: isinstance(error, OmniError) and error.unresponsive),
             self._open_omni(timeout_s) as client,
         ):
             yield client
@@ -297,7 +297,7 @@ class Connections:
 
         def is_unresponsive(error: LiveError) -> bool:
             is_omni_unresponsive = through_omni and isinstance(error, NoRouteError)
-            return is_omni_unresponsive or (isinstance(error, TalosError) and error.silent)
+            return is_omni_unresponsive or (isinstance(error, TalosError) and error.unresponsive)
 
         def open_client(owner: ExitStack) -> TalosClient:
             return owner.enter_context(
@@ -419,9 +419,9 @@ class Connections:
         KubernetesError
             That kubelet was already unreachable in this `probe_session`.
         """
-        from meshlab.live.kubernetes_streams import is_kubelet_silent
+        from meshlab.live.kubernetes_streams import is_kubelet_unresponsive
 
-        with self._with_breaker(f"kubelet of {pod}", is_kubelet_silent):
+        with self._with_breaker(f"kubelet of {pod}", is_kubelet_unresponsive):
             yield self.kubernetes
 
     @contextmanager

@@ -11,7 +11,7 @@ from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
 from meshlab.simulate.latency.elections import Choice, choices
 from meshlab.simulate.latency.questions import trace_request
 from meshlab.simulate.latency.requests import REQUESTS, NoSuchRequest
-from meshlab.simulate.latency.stretch import stretch_topology
+from meshlab.simulate.latency.stretch import with_round_trips
 from meshlab.simulate.latency.timers import recommend_timers, timers
 from meshlab.simulate.latency.tunnel import TunnelCost, tunnel_cost
 from meshlab.simulate.paths.commit import CommitLatency, commit_latency
@@ -31,9 +31,9 @@ __all__ = [
     "commit_latency",
     "latency",
     "recommend_timers",
-    "stretch_topology",
     "timers",
     "tunnel_cost",
+    "with_round_trips",
 ]
 
 

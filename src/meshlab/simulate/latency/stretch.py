@@ -10,7 +10,7 @@ LONG_HAUL_SIGMA = 0.1
 """The sigma of a long link's latency, which is mostly propagation delay [E]."""
 
 
-def stretch_topology(topology: Topology, *, masters: float = 0.0, workers: float = 0.0) -> Topology:
+def with_round_trips(topology: Topology, *, masters: float = 0.0, workers: float = 0.0) -> Topology:
     """Return the topology with other round-trip times between machines.
 
     Parameters

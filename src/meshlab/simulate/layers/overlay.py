@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from meshlab.base.units import humanize_duration
 from meshlab.model.network.reachability import (
     WIREGUARD_OVERHEAD,
-    describe_obstacle,
+    describe_blocker,
     exceeds_mtu,
 )
 from meshlab.model.states import State
@@ -261,7 +261,7 @@ def _find_blocker(topology: Topology, a: str, b: str) -> str:
     """Return why a tunnel never works, or an empty string."""
     link = topology.link_between(a, b)
     black_hole = describe_black_hole(topology, link) if link is not None else ""
-    return describe_obstacle(topology, topology.machine(a), topology.machine(b)) or black_hole
+    return describe_blocker(topology, topology.machine(a), topology.machine(b)) or black_hole
 
 
 _ALWAYS_OPEN: Track[bool] = Track(True)

@@ -38,7 +38,7 @@ _BLOCKERS = {
 
 
 @dataclass(frozen=True)
-class NodeOutlook:
+class NodePrediction:
     """One node's part in an operation. A time is None if no replicate got that far.
 
     `outcome` is the most frequent `NodeOutcome`, and `completed` the share of replicates with ``done`` or ``forced``.
@@ -56,7 +56,7 @@ class NodeOutlook:
 
 
 @dataclass(frozen=True)
-class BlockOutlook:
+class BlockPrediction:
     """A blocker to an operation. The times cover the replicates in which it occurs; `share` is their share.
 
     `outcome` is the worst in any replicate: the blocker ``cleared``, the drain ``gave-up``, or it is
@@ -82,7 +82,7 @@ class BlockOutlook:
         )
 
     @property
-    def obstacle(self) -> str:
+    def blocker(self) -> str:
         """What blocks the operation, as a clause."""
         return _BLOCKERS[self.reason].format(budget=self.budget, workload=self.workload)
 
@@ -116,8 +116,8 @@ class MaintenanceOutlook:
     completed: float
     duration_p50_s: float | None
     duration_p95_s: float | None
-    nodes: tuple[NodeOutlook, ...]
-    blocks: tuple[BlockOutlook, ...]
+    nodes: tuple[NodePrediction, ...]
+    blocks: tuple[BlockPrediction, ...]
     interruptions: tuple[Interruption, ...]
 
     @property
@@ -141,7 +141,7 @@ class MaintenanceOutlook:
             "still-blocked": f"blocked on {worst.machine} since {since}",
         }[worst.outcome]
         frequency = f" in {_format_share(worst.share)}" if worst.share < 1 else ""
-        return f"{text}; {action}{frequency}: {worst.obstacle}"
+        return f"{text}; {action}{frequency}: {worst.blocker}"
 
     @property
     def notes(self) -> tuple[str, ...]:
@@ -225,13 +225,13 @@ def list_maintenance_assumptions(topology: Topology) -> tuple[str, ...]:
     return tuple(notes)
 
 
-def _summarize_node(records: Sequence[NodeMaintenance], horizon: float) -> NodeOutlook:
+def _summarize_node(records: Sequence[NodeMaintenance], horizon: float) -> NodePrediction:
     cordoned = [record for record in records if record.cordoned_at < horizon]
     drain_times = [min(record.drained_at, horizon) - record.cordoned_at for record in cordoned]
     outcomes = [record.outcome for record in records]
     start_times = [record.started_at for record in records]
     end_times = [record.ended_at for record in records]
-    return NodeOutlook(
+    return NodePrediction(
         records[0].machine,
         records[0].operation,
         outcome=mode(outcomes),
@@ -243,7 +243,7 @@ def _summarize_node(records: Sequence[NodeMaintenance], horizon: float) -> NodeO
     )
 
 
-def _summarize_blocks(runs: Sequence[MaintenanceTimeline]) -> tuple[BlockOutlook, ...]:
+def _summarize_blocks(runs: Sequence[MaintenanceTimeline]) -> tuple[BlockPrediction, ...]:
     """Return one entry for each blocker. A run can meet the same blocker several times."""
     occurrences: dict[tuple[str, str, str, BlockReason], dict[int, list[Block]]] = {}
     for number, run in enumerate(runs):
@@ -260,7 +260,7 @@ def _summarize_blocks(runs: Sequence[MaintenanceTimeline]) -> tuple[BlockOutlook
             for blocks in blocks_by_run.values()
         ]
         statistics.append(
-            BlockOutlook(
+            BlockPrediction(
                 machine,
                 workload,
                 budget,

@@ -77,7 +77,7 @@ class WorkloadState:
     detail: str
 
     @property
-    def harm(self) -> tuple[bool, bool, int, int]:
+    def impact_rank(self) -> tuple[bool, bool, int, int]:
         """A sort key that is larger for a workload that is worse off."""
         return not self.state.serving, self.interrupted, self.state.severity, self.moved
 

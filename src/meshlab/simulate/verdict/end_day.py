@@ -64,14 +64,14 @@ def find_end_day(
         running = [name for name in members if name in table.design.topology]
         if not running:
             continue
-        finding = table.judge(running[0], level)
+        finding = table.evaluate(running[0], level)
         if finding.status is Status.FAILS:
             return EndDay(first, finding)
 
         @cache
         def evaluate(days: int, name: str = running[0]) -> Finding:
             # These tables are read once, so they must not push today's out of the cache.
-            return LossTable(design.look_ahead(days, quantile, growth)).judge(name, level)
+            return LossTable(design.look_ahead(days, quantile, growth)).evaluate(name, level)
 
         later = range(first + 1, following)
         proposal = _propose_position(finding, len(later))

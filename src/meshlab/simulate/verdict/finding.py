@@ -55,4 +55,4 @@ class Finding:
         """The row to report: the worst of the smallest losses that fail, or else the worst of all."""
         failing = next((row for row in self.rows if row.status is Status.FAILS), None)
         rows = [row for row in self.rows if failing is None or row.loss.level == failing.loss.level]
-        return max(rows, key=lambda row: row.harm, default=None)
+        return max(rows, key=lambda row: row.impact_rank, default=None)

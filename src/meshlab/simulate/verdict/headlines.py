@@ -117,7 +117,7 @@ def describe_survival(table: LossTable) -> str:
 
 
 def _describe_chains(table: LossTable) -> str:
-    findings = table.judge_all()
+    findings = table.evaluate_all()
     for status in (Status.FAILS, Status.UNKNOWN):
         if worst := [finding for finding in findings if finding.status is status]:
             return _describe_worst(worst)
@@ -132,7 +132,7 @@ def _describe_chains(table: LossTable) -> str:
 def describe_first_failure(table: LossTable) -> str:
     """Return a sentence on the smallest loss that a chain is known not to survive; empty if there is none."""
     for level in Level:
-        findings = (table.judge(service, level) for service in table.services)
+        findings = (table.evaluate(service, level) for service in table.services)
         if failing := [finding for finding in findings if finding.status is Status.FAILS]:
             return capitalize(_describe_worst(failing))
     return ""

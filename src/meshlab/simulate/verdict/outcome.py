@@ -72,7 +72,7 @@ class Outcome:
         if self.topology.not_ready or not self.down or row.status is not Status.FAILS:
             return False
         is_close = math.isclose(row.failed_fraction, usual.failed_fraction, rel_tol=0.01, abs_tol=1e-4)
-        return is_close and row.harm == usual.harm
+        return is_close and row.impact_rank == usual.impact_rank
 
     def find_row(self, name: str) -> LossRow | None:
         """Return the row of the Service that a workload belongs to; None for any other service."""

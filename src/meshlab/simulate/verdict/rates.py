@@ -37,7 +37,7 @@ def find_max_rate(design: ResolvedDesign, service: str) -> float | None:
     >>> find_max_rate(resolve(cluster.topology), "tron")
     800.0
     """
-    rows = get_loss_table(design).judge(service).rows
+    rows = get_loss_table(design).evaluate(service).rows
     full_rates = [row.max_rate for row in rows if row.max_rate is not None]
     if not rows or len(full_rates) < len(rows):
         return None

@@ -227,6 +227,6 @@ class LossRow:
         return limit_s is not None and self.measure_p99_s() > limit_s
 
     @property
-    def harm(self) -> tuple[int, float, int]:
+    def impact_rank(self) -> tuple[int, float, int]:
         """A sort key that is larger for a worse row."""
         return list(Status).index(self.status), self.load or 0.0, -len(self.survivors)

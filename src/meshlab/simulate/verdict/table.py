@@ -61,7 +61,7 @@ class LossTable:
     >>> import meshlab
     >>> cluster = meshlab.load("hardened").update("tron", requests_per_second=500, max_requests_per_second=1000)
     >>> table = get_loss_table(resolve(cluster.topology))
-    >>> str(table.judge("tron").status), str(table.find_level("tron"))
+    >>> str(table.evaluate("tron").status), str(table.find_level("tron"))
     ('holds', 'machine')
     >>> [str(row.loss) for row in table.list_rows("tron") if row.failed_fraction > 0.5][:1]
     ['site dc-1']
@@ -120,7 +120,7 @@ class LossTable:
             return max(stated)
         return Level.NONE if accepts_no_spare(self._topology, chain) else Level.MACHINE
 
-    def judge(self, service: str, level: Level | None = None) -> Finding:
+    def evaluate(self, service: str, level: Level | None = None) -> Finding:
         """Return whether a Service survives every loss up to a level. By default, that is whether it has N+1."""
         chain = self._get_service(service)
         level = self.get_required_level(service) if level is None else level
@@ -136,24 +136,24 @@ class LossTable:
             return f"the spec names no `provider` for {join_truncated(unnamed)}"
         return ""
 
-    def judge_all(self) -> list[Finding]:
+    def evaluate_all(self) -> list[Finding]:
         """Return the N+1 finding of each Service."""
-        return [self.judge(name) for name in self.services]
+        return [self.evaluate(name) for name in self.services]
 
     @property
     def status(self) -> Status | None:
         """Whether every chain has N+1; None without chains."""
-        findings = self.judge_all()
+        findings = self.evaluate_all()
         return combine_statuses(finding.status for finding in findings) if findings else None
 
     def find_limit(self, service: str) -> Finding | None:
         """Return the finding of the lowest level that does not hold; None if every level does."""
-        findings = (self.judge(service, level) for level in Level)
+        findings = (self.evaluate(service, level) for level in Level)
         return next((finding for finding in findings if not finding.holds), None)
 
     def find_level(self, service: str) -> Level | None:
         """Return the highest level that a Service is known to survive; None if even that of a machine is unknown."""
-        if self.judge(service, Level.MACHINE).status is Status.UNKNOWN:
+        if self.evaluate(service, Level.MACHINE).status is Status.UNKNOWN:
             return None
         limit = self.find_limit(service)
         return Level.PROVIDER if limit is None else Level(max(limit.level - 1, 0))
@@ -161,7 +161,7 @@ class LossTable:
     def find_possible_level(self, service: str) -> Level:
         """Return the level that a Service survives if its load, where that is unknown, is low enough."""
         for level in (Level.MACHINE, Level.SITE, Level.PROVIDER):
-            finding = self.judge(service, level)
+            finding = self.evaluate(service, level)
             if finding.status is Status.FAILS or finding.unknown_input:
                 return Level(level - 1)
         return Level.PROVIDER

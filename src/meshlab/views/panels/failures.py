@@ -142,7 +142,7 @@ class FailurePanel(Panel):
     def _select_most_affected(self) -> list[tuple[str, State, str]]:
         rows = {row[0]: row for row in self.verdicts()}
         workloads = self._outcome.workloads
-        impact = {name: workloads[name].harm if name in workloads else () for name in rows}
+        impact = {name: workloads[name].impact_rank if name in workloads else () for name in rows}
         names = list_service_rows(self.topology, most_affected(self.topology, impact))
         return [rows[name] for name in names]
 

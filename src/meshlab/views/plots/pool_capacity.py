@@ -165,7 +165,7 @@ def _find_request_limit(design: ResolvedDesign, service: str) -> float:
     """Return the highest load that keeps N+1: in requests per second, or else in busy replicas."""
     if (rate := find_max_rate(design, service)) is not None:
         return rate
-    rows = get_loss_table(design).judge(service).rows
+    rows = get_loss_table(design).evaluate(service).rows
     return min(row.chain.load.max_load * len(row.survivors) for row in rows)
 
 

@@ -255,10 +255,10 @@ class Scorer:
 
         # Less load never makes a verdict worse. In a tie today wins, whose rows the year needs anyway.
         busiest = max(design, design.look_ahead(self.last_day), key=get_demand)
-        finding = get_loss_table(busiest).judge(chain)
+        finding = get_loss_table(busiest).evaluate(chain)
         may_have_n_plus_one, level = _passes(finding), self.levels[chain]
         is_level_covered = level is Level.NONE or (may_have_n_plus_one and level <= finding.level)
-        keeps_level = is_level_covered or _passes(get_loss_table(design).judge(chain, level))
+        keeps_level = is_level_covered or _passes(get_loss_table(design).evaluate(chain, level))
         return ChainScore(
             year=estimate_chain_year(topology, chain),
             n_plus_one=finding.status,

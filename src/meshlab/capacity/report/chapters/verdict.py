@@ -216,7 +216,7 @@ def _assess_quorums(results: Answers, sources: Sources) -> Assessment | None:
 
 
 def _assess_latency(results: Answers, sources: Sources) -> Assessment | None:
-    for finding in results.table.judge_all():
+    for finding in results.table.evaluate_all():
         if (row := finding.deciding_row) and row.problem is Problem.MAX_LATENCY:
             text = capitalize(describe_row(row))
             return Assessment(BAD, numbered(text, redundancy.get_basis(results, sources)))

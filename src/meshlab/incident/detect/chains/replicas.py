@@ -16,8 +16,8 @@ from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.model.chains import states as replica_states
 from meshlab.model.chains.states import (
     MIN_LIMIT_S,
-    NORMAL_PACE,
-    SYNC_PACE,
+    NORMAL_SPEED_RANGE,
+    SYNC_SPEED,
     Reading,
     ReplicaState,
     StateInterval,
@@ -268,9 +268,11 @@ def _measure_shared_block_time(
             if height > earlier and 0 < position < len(second):
                 block_times_s.append((end - start) / (height - earlier))
                 leads.append(max(second[position - 1][1] - height, height - second[position][1]))
-        nominal_count = sum(NORMAL_PACE[0] <= nominal_s / one <= NORMAL_PACE[1] for one in block_times_s)
+        nominal_count = sum(
+            NORMAL_SPEED_RANGE[0] <= nominal_s / one <= NORMAL_SPEED_RANGE[1] for one in block_times_s
+        )
         if nominal_count < MIN_RATE_MINUTES <= len(block_times_s) - nominal_count:
             block_s = median(block_times_s)
-            if median(leads) * block_s <= limit_s and nominal_s / block_s < SYNC_PACE:
+            if median(leads) * block_s <= limit_s and nominal_s / block_s < SYNC_SPEED:
                 return block_s
     return None

@@ -40,7 +40,7 @@ from meshlab.incident.store.topology import collect_assumptions
 from meshlab.incident.summary.causes import Cause
 from meshlab.incident.summary.records import Summary
 from meshlab.model import State, Topology
-from meshlab.model.health.forks import judge_as_observed
+from meshlab.model.health.forks import apply_observed_forks
 from meshlab.model.states import pick_worse_state
 from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.run.prediction import Prediction
@@ -333,7 +333,7 @@ def build_setup(incident: Incident, summary: Summary) -> FindingScenario:
 def resolve_on_incident_day(topology: Topology, incident: Incident, summary: Summary) -> Topology:
     """Return a design as it was on the day of the incident. Any evidence can show that a chain served."""
     observed = assess_impact(incident, summary).timeline
-    return judge_as_observed(topology, observed if observed.intervals else incident.timeline)
+    return apply_observed_forks(topology, observed if observed.intervals else incident.timeline)
 
 
 def has_stated_cause(summary: Summary) -> bool:

@@ -54,7 +54,7 @@ def update_annotations(text: str, old: Entry, new: Entry, renames: Mapping[str, 
     text = _rename_anchors(text, gone, lost)
     comments = find_comments(text)
     generated = [comment for comment in comments if comment.is_generated]
-    claims = _list_doubtful_claims(old, new, renames)
+    claims = _list_uncertain_claims(old, new, renames)
     outdated = {comment for comment in generated if comment.text.rstrip() in claims}
     owners = _find_owners(text)
     for sentence in _group_sentences(text, generated):
@@ -65,7 +65,7 @@ def update_annotations(text: str, old: Entry, new: Entry, renames: Mapping[str, 
     return _delete_comments(text, [*outdated, *_list_spare_separators(comments, outdated)])
 
 
-def _list_doubtful_claims(old: Entry, new: Entry, renames: Mapping[str, str]) -> list[str]:
+def _list_uncertain_claims(old: Entry, new: Entry, renames: Mapping[str, str]) -> list[str]:
     """Return what may no longer hold of a bundled example's first paragraph, which describes the whole design."""
     before, after = _describe_structure(old, renames), _describe_structure(new, {})
     if before == after:

@@ -50,7 +50,7 @@ def connect_to_omni(
             reaction = "unknown" if mutating else "retry"
         elif error.code in ("FAILED_PRECONDITION", "ABORTED", "RESOURCE_EXHAUSTED"):
             reaction = "retry"  # a concurrent update, or rate limiting
-        raise StepFailed(f"{action}: {error}", reaction, unresponsive=error.silent) from None
+        raise StepFailed(f"{action}: {error}", reaction, unresponsive=error.unresponsive) from None
 
 
 def connect_to_machine(

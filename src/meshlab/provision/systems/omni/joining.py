@@ -390,6 +390,6 @@ def _is_dead_member(context: OperationContext, machine: Resource, address: str) 
                 client.version()
             return False
         except (TalosError, NoRouteError) as error:
-            if not (isinstance(error, TalosError) and error.silent):
+            if not (isinstance(error, TalosError) and error.unresponsive):
                 return False  # The steps that need the Talos API report it.
     return True

@@ -13,7 +13,7 @@ from meshlab.model import Workload
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.context import OperationContext
 from meshlab.review.compatibility import lacks_kms_seal, parse_image
-from meshlab.review.vault import find_auto_unseal_obstacle
+from meshlab.review.vault import find_auto_unseal_blocker
 
 
 def read_seal(context: OperationContext, client: VaultClient) -> Seal:
@@ -42,7 +42,7 @@ def run_seal_checks(context: OperationContext, builder: PlanBuilder) -> list[Che
     if workload is None:
         return []
     if workload.seal == "awskms":
-        if blocker := find_auto_unseal_obstacle(builder.topology, workload):
+        if blocker := find_auto_unseal_blocker(builder.topology, workload):
             return [CheckResult("vault.seal", "fail", blocker, "set `seal: shamir`")]
         return [check_kms_support(workload)]
     return [CheckResult("vault.seal", "pass", "every Vault and OpenBao image has the Shamir seal")]

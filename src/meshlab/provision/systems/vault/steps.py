@@ -38,7 +38,7 @@ from meshlab.provision.systems.vault.operations import (
 )
 from meshlab.provision.systems.vault.scheduled_snapshots import AllowSnapshots, WaitForSnapshots
 from meshlab.review.compatibility import parse_image
-from meshlab.review.vault import find_auto_unseal_obstacle
+from meshlab.review.vault import find_auto_unseal_blocker
 
 STATEFUL_SET_STEP = "kubernetes/vault-statefulset"
 PODS_STEP = "kubernetes/vault-pods"
@@ -273,7 +273,7 @@ def _require_supported_server(builder: PlanBuilder, workload: Workload) -> None:
         raise CannotPlan(
             f"{workload.name}: {workload.image} has no shell, which the pods need: use the default image"
         )
-    if workload.seal == "awskms" and (blocker := find_auto_unseal_obstacle(builder.topology, workload)):
+    if workload.seal == "awskms" and (blocker := find_auto_unseal_blocker(builder.topology, workload)):
         raise CannotPlan(f"{workload.name}: {blocker}; set `seal: shamir`")
 
 
