@@ -202,6 +202,24 @@ def test_quorum_label_shows_remaining_voters() -> None:
     assert "etcd: 0 of 3, needs 2" in labels
 
 
+@pytest.mark.parametrize(
+    ("state", "label"),
+    [
+        (State.UP, "vault: 3 of 3, needs 2"),
+        (State.NO_LEADER, "vault: 3 of 3, needs 2"),
+        (State.NOT_BUILT, "vault: 0 of 3, needs 2"),
+        (State.SEALED, "vault: sealed"),
+        (State.DOWN, "vault: down"),
+        (None, "vault: quorum 2 of 3"),
+    ],
+)
+def test_count_of_voters_on_running_machines_agrees_with_the_group(state: State | None, label: str) -> None:
+    states = {machine.name: State.UP for machine in CLUSTER.machines} | ({"vault": state} if state else {})
+    figure = plot_topology(CLUSTER, timeline_state=states, compact=True)
+
+    assert label in {text.get_text() for text in figure.findobj(Text)}
+
+
 def test_states_have_label_and_hatch() -> None:
     figure = draw_case("states")
     labels = " ".join(text for text, _ in iter_text_boxes(figure))

@@ -31,6 +31,7 @@ def draw_rails(canvas: Canvas) -> None:
         site = _find_rail_site(canvas, group.name)
         y = site.rails[group.name] if site else layout.rails[group.name]
         colour = style.BADGE_COLOURS["etcd" if group.engine == "etcd" else "vault"][0]
+        state = canvas.states.get(group.name)
         line_xs = []
         for voter in voters:
             box = layout.cards[voter]
@@ -39,7 +40,7 @@ def draw_rails(canvas: Canvas) -> None:
                 box.y + min(0.38, layout.sizes.card_header - 0.12) + 0.28 * index % max(0.3, box.height - 0.5)
             )
             line_xs.append(line_x)
-            is_lost = not canvas.states.get(voter, State.UP).serving
+            is_lost = state is State.NOT_BUILT or not canvas.states.get(voter, State.UP).serving
             points = ((box.x, marker_y), (line_x, marker_y), (line_x, y))
             canvas.add(Line(points, colour, 1.3, ":" if is_lost else "-", z=2.5))
             canvas.add(VoterMarker(box.x, marker_y, colour, is_lost))
@@ -54,25 +55,36 @@ def draw_rails(canvas: Canvas) -> None:
         canvas.add(Line(((min(line_xs), y), (label_x - 0.07, y)), colour, 1.8, z=2.5))
         label = _describe_quorum(canvas, group)
         canvas.add_text(label_x, y, label, 7.5, colour=colour, bold=True)
-        state = canvas.states.get(group.name)
         if state is not None and not layout.compact:
             chip_left = label_x + estimate_width(label, 7.5) * 1.08 + 0.1
             canvas.add_state_chip(chip_left + measure_state_chip(state), y, state)
 
 
 def _describe_quorum(canvas: Canvas, group: RaftGroup) -> str:
-    """State the quorum size and, if the state of every voter is known, how many are available."""
+    """State the quorum size and, if it is known, how many voters are available."""
     count = len(group.voters)
     state = canvas.states.get(group.name)
+    available = _count_available(canvas, group)
+    if available is not None:
+        return f"{group.name}: {available} of {count}, needs {group.quorum}"
+    if canvas.layout.compact and state and not state.serving:  # A compact diagram has no chip for it.
+        return f"{group.name}: {state}"
+    return f"{group.name}: quorum {group.quorum} of {count}"
+
+
+def _count_available(canvas: Canvas, group: RaftGroup) -> int | None:
+    """Count the available voters, or return None if the states of machines and links do not explain the group's."""
+    state = canvas.states.get(group.name)
+    if state is State.NOT_BUILT:
+        return 0
+    if state is None or state is State.SEALED:  # A running machine does not imply a running member.
+        return None
     if not all(voter in canvas.states for voter in group.voters):
-        if canvas.layout.compact and state and not state.serving:  # A compact diagram has no chip for it.
-            return f"{group.name}: {state}"
-        return f"{group.name}: quorum {group.quorum} of {count}"
+        return None
     running = [voter for voter in group.voters if canvas.states[voter].serving]
     connected = count_connected(canvas.topology, canvas.states, running)
-    if canvas.layout.compact and connected >= group.quorum and state in (State.NO_QUORUM, State.SEALED):
-        return f"{group.name}: {state}"  # the cause is not in the states of machines and links
-    return f"{group.name}: {connected} of {count}, needs {group.quorum}"
+    has_majority = state.serving or state is State.NO_LEADER
+    return connected if has_majority == (connected >= group.quorum) else None
 
 
 def count_connected(topology: Topology, states: Mapping[str, State], voters: Sequence[str]) -> int:
