@@ -22,11 +22,13 @@ from meshlab.provision.plan.changes import Change, iter_interruptions, list_lost
 from meshlab.provision.plan.declaration import ServiceOutage
 from meshlab.provision.plan.destruction import Destroys
 from meshlab.provision.plan.plan import Action, Plan
+from meshlab.provision.plan.preview import IRREVERSIBLE_WARNING, format_irreversible_warning
 from meshlab.provision.plan.step import Effect, Step
 from meshlab.provision.run.stops import StopPoints, irreversible_steps
 from meshlab.provision.state.connections import TALOS_SECRETS
 from meshlab.provision.systems.operations import OPERATIONS
 from meshlab.provision.systems.session import open_context
+from meshlab.views.panels.components.step_preview import StepImpacts, render_step_preview
 from support.blank_steps import make_blank_step
 
 PROVISION = Path(meshlab.__file__).parent / "provision"
@@ -188,6 +190,25 @@ def test_every_operation_that_can_erase_data_is_irreversible(bring_up, name):
         plan = replace(bring_up, purpose="maintenance", steps=(step,), actions={step.id: Action.CHANGE})
         if step.declaration.erases or step.declaration.destroys not in harmless:
             assert StopPoints(before_irreversible=True).allowed_steps(plan, ()) == set()
+            warning = format_irreversible_warning(plan, step).removeprefix(IRREVERSIBLE_WARNING)
+            assert warning and "erases no data" not in warning
+
+
+@pytest.mark.parametrize(
+    ("operation", "loss"),
+    [
+        ("omni.member", "The cluster loses the machine at {} and any data that is still on it."),
+        ("talos.member", "It removes the machine at {} from etcd, which loses that member"),
+    ],
+)
+def test_the_removal_of_a_lost_machine_says_what_is_lost(bring_up, hardened, operation, loss):
+    address = hardened.machine("master-2").address
+    settings = {"address": address} | ({"lost": True} if operation == "omni.member" else {})
+    step = make_blank_step(operation, intent="remove", settings=settings)
+    plan = replace(bring_up, purpose="maintenance", steps=(step,), actions={step.id: Action.DELETE})
+    details = render_step_preview(plan, step, StepImpacts(plan, hardened), hardened)
+    assert loss.format(address) in details
+    assert "<dt>Components affected</dt><dd>master-2</dd>" in details
 
 
 @pytest.mark.parametrize("mode", ["omni", "direct"])

@@ -30,14 +30,15 @@ class Destroys(Enum):
     """All data on a machine, which is deleted or leaves the cluster."""
 
 
-LASTING_LOSSES = frozenset(
-    {
-        Destroys.CHAIN_DATA,
-        Destroys.RAFT_MEMBER,
-        Destroys.LATER_WRITES,
-        Destroys.EPHEMERAL,
-        Destroys.SYSTEM_VOLUMES,
-        Destroys.MACHINE,
-    }
-)
-"""The kinds that make every step irreversible. With another kind, only a step that erases something is."""
+LASTING_LOSSES = {
+    Destroys.CHAIN_DATA: "It erases chain data on {}.",
+    Destroys.RAFT_MEMBER: "It removes {} from etcd, which loses that member and its copy of the data.",
+    Destroys.LATER_WRITES: "It erases everything written after the snapshot.",
+    Destroys.EPHEMERAL: "It erases the EPHEMERAL volume of {}.",
+    Destroys.SYSTEM_VOLUMES: "It erases the STATE and EPHEMERAL volumes of {}.",
+    Destroys.MACHINE: "The cluster loses {} and any data that is still on it.",
+}
+"""The kinds that make every step irreversible, each with the warning for a step that lists nothing to erase.
+
+With another kind, only a step that erases something is irreversible.
+"""

@@ -6,6 +6,7 @@ from typing import Any, Literal
 from meshlab.base.units import humanize_duration
 from meshlab.live.talos.setting_effects import EFFECT_DESCRIPTIONS
 from meshlab.provision.plan.changes import RESTARTING_EFFECTS, list_lost, sort_edits
+from meshlab.provision.plan.destruction import LASTING_LOSSES
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 
@@ -42,7 +43,7 @@ def preview(plan: Plan, step: Step | str, *, irreversible: bool = False) -> str:
 
 
 def format_irreversible_warning(plan: Plan, step: Step) -> str:
-    """Return the warning before a step that cannot be undone, with what it erases."""
+    """Return the warning before a step that cannot be undone, with what is lost."""
     deletions = [other for other in plan.changes if other.intent == "remove"]
     # A destroy asks only before its first deletion.
     speaks_for_destroy = plan.purpose == "destroy" and step in deletions[:1]
@@ -50,11 +51,20 @@ def format_irreversible_warning(plan: Plan, step: Step) -> str:
     if lost := [name for other in steps for name in list_lost(plan, other)]:
         subject = "It erases" if len(steps) == 1 else "The destroy erases"
         return f"{IRREVERSIBLE_WARNING} {subject} {', '.join(lost)}."
-    if deleted := step.declaration.deletes:
-        return f"{IRREVERSIBLE_WARNING} It deletes {', '.join(deleted)}."
-    if created := step.declaration.creates:
-        return f"{IRREVERSIBLE_WARNING} It creates {', '.join(created)} once, and erases no data."
-    return IRREVERSIBLE_WARNING
+    return f"{IRREVERSIBLE_WARNING} {_describe_unlisted_loss(step)}"
+
+
+def _describe_unlisted_loss(step: Step) -> str:
+    """Say what is lost in an irreversible step that lists no data to erase."""
+    declared = step.declaration
+    if declared.destroys is not None and declared.destroys in LASTING_LOSSES:
+        unnamed = f"the machine at {declared.address}" if declared.address else "its machines"
+        return LASTING_LOSSES[declared.destroys].format(", ".join(declared.machines) or unnamed)
+    if step.intent == "remove":
+        return f"It deletes {', '.join(declared.deletes) or step.natural_key or step.id}."
+    if declared.creates:
+        return f"It creates {', '.join(declared.creates)} once, and erases no data."
+    return "It runs only once, and erases no data."
 
 
 def format_diff(plan: Plan, step: Step) -> list[str]:

@@ -145,7 +145,13 @@ def render_step_preview(plan: Plan, step: Step, impacts: StepImpacts, topology: 
 def _describe_affected(plan: Plan, step: Step, topology: Topology) -> list[str]:
     """Describe the components whose state a step changes, or else name the machines that it acts on."""
     effects = describe_effects(_resolve_effects(plan.resolve_effects(step), topology))
-    return effects or [", ".join(step.declaration.machines) or "none"]
+    declared = step.declaration
+    at_address = [
+        machine.name
+        for machine in topology.machines
+        if declared.address and machine.address == declared.address
+    ]
+    return effects or [", ".join(declared.machines or at_address) or declared.address or "none"]
 
 
 def describe_settings(plan: Plan, step: Step) -> list[str]:
