@@ -133,6 +133,33 @@ def test_a_generated_comment_that_the_user_has_edited_stays():
     assert "32 threads, says Ann" in save(text, lambda c: c.remove("solana").update("worker-1", cores=8))
 
 
+@pytest.mark.parametrize("remark", ["", ", says Ann"])
+def test_a_changed_example_loses_its_comment_unless_the_user_has_edited_it(remark):
+    comment = f"# an example: your peak, for all replicas together{remark}"
+    text = HARDENED.replace("for all replicas together", f"for all replicas together{remark}")
+    saved = save(text, lambda c: c.update("ethereum", requests_per_second=5000))
+    line = f"requests-per-second: 5000  {comment}" if remark else "requests-per-second: 5000"
+    assert f"    {line}\n" in saved
+
+
+@pytest.mark.parametrize(
+    ("fields", "override"),
+    [
+        ({"memory": "256GiB", "monthly_cost": 900}, "memory: 128GiB, monthly-cost: null"),
+        ({"max_pods": 50}, "max-pods: 110"),
+        ({"installer_image": "example.com/installer:v1"}, "installer-image: ''"),
+    ],
+)
+def test_a_key_added_to_an_anchor_is_overridden_in_one_line(fields, override):
+    saved = save(HARDENED, lambda c: c.update("worker-2", **fields))
+    assert f"  - {{<<: *ethereum-worker, name: worker-5, address: 10.42.0.15, {override}}}\n" in saved
+    assert "monthly-cost: 700" in save(saved, lambda c: c.update("worker-5", monthly_cost=700))
+
+
+def test_a_merged_amount_is_not_overridden_with_zero():
+    assert "network-rate: 0" not in save(HARDENED, lambda c: c.update("worker-2", network_rate=None))
+
+
 def test_the_comments_of_a_new_project_are_recognised():
     assert list_user_comments(HARDENED) == []
 

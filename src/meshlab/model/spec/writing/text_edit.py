@@ -12,16 +12,22 @@ values from elsewhere. ``<<: &a {...}`` defines "shared" values in place, for it
 """
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from difflib import SequenceMatcher
 from itertools import zip_longest
 from typing import Any, NamedTuple
 
+from pydantic import ValidationError
+
+from meshlab.model.spec.schemas.cluster import LinkSpec, MachineSpec, SiteSpec
+from meshlab.model.spec.schemas.workloads import ApplicationSpec, WorkloadSpec
 from meshlab.model.spec.writing import compact
 from meshlab.model.spec.writing.comments import Comment
 from meshlab.model.spec.writing.renames import iter_named_entries
 from meshlab.model.spec.writing.text_layout import MERGE_KEY, CannotEdit, Entry, Layout, Node, Source
 
 _ABSENT: Any = object()
+_ENTRY_SCHEMAS = (MachineSpec, LinkSpec, SiteSpec, ApplicationSpec, WorkloadSpec)
 
 
 class EditedText(NamedTuple):
@@ -119,6 +125,7 @@ class _Editor:
     def _edit_mapping(self, node: Node, old: dict[str, Any], new: dict[str, Any]) -> str:
         layout = Layout(self._source, node)
         names = node.keys
+        merged_keys = node.values[names.index(MERGE_KEY)].list_supplied_keys() if MERGE_KEY in names else ()
         inherited = dict(old)  # The values that keys without a line of their own have after the edit
         entries = []
         for index, (name, value) in enumerate(zip(node.keys, layout.values, strict=True)):
@@ -136,7 +143,11 @@ class _Editor:
                 inherited |= self._find_merged_changes(value)
                 entries.append(layout.replace_value(index, self._text[value.start : value.end]))
             elif name in old and name not in new:
-                entries.append(self._remove_key(layout, index, name, old[name]))
+                uncovers_merged_value = name in merged_keys and inherited.get(name) is not None
+                if uncovers_merged_value and (default := _find_default(new, name)) is not _ABSENT:
+                    entries.append(self._edit_entry(layout, index, name, old[name], default))
+                else:
+                    entries.append(self._remove_key(layout, index, name, old[name]))
             else:
                 entries.append(self._edit_entry(layout, index, name, old.get(name), new.get(name)))
         for name in new | inherited:
@@ -145,18 +156,21 @@ class _Editor:
             if name in new:
                 entries.append(layout.add(name, new[name]))
             elif MERGE_KEY in names:
-                entries.append(layout.add(name, _get_cancelling_value(inherited[name])))
+                cancelling = _find_cancelling_value(new, name, inherited[name])
+                if cancelling is _ABSENT:
+                    raise CannotEdit
+                entries.append(layout.add(name, cancelling))
         return layout.join(entries)
 
     def _can_keep_merge(self, merged: Node, old: dict[str, Any], new: dict[str, Any]) -> bool:
-        """A merge must go if its anchor has, or if it supplies a text or a number that the mapping must not have."""
+        """A merge must go if its anchor has, or if it supplies an unwanted value that no override can undo."""
         if any(alias.event.anchor in self._removed_anchors for alias in merged.children or [merged]):
             return False
         # The old value of a key that the mapping overrides has the same type as the merged one.
         supplied = {key: old.get(key) for key in merged.list_supplied_keys()}
         supplied |= self._find_merged_changes(merged)
-        unwanted = (value for key, value in supplied.items() if key not in new and value is not None)
-        return all(isinstance(value, bool | dict | list) for value in unwanted)
+        unwanted = {key: value for key, value in supplied.items() if key not in new and value is not None}
+        return all(_find_cancelling_value(new, key, value) is not _ABSENT for key, value in unwanted.items())
 
     def _find_merged_changes(self, merged: Node) -> dict[str, Any]:
         """Return the values that have changed in the anchors of ``<<: *a`` or ``<<: [*a, *b]``; None if removed."""
@@ -272,10 +286,27 @@ class _Editor:
         return Entry(layout.get_gap_for_new_value(index), entry.text) if is_no_longer_plural else entry
 
 
-def _get_cancelling_value(inherited: Any) -> Any:
-    """Return the value that undoes a merged one. YAML cannot remove a merged key."""
+def _find_cancelling_value(entry: dict[str, Any], key: str, inherited: Any) -> Any:
+    """Return the value that undoes a merged one, or `_ABSENT`. YAML cannot remove a merged key."""
     if isinstance(inherited, bool):
         return not inherited
     if isinstance(inherited, dict | list):
         return type(inherited)()
-    raise CannotEdit
+    return _find_default(entry, key)
+
+
+def _find_default(entry: dict[str, Any], key: str) -> Any:
+    """Return a value that the entry's schema reads as if `key` were omitted, or `_ABSENT`."""
+    for schema in _ENTRY_SCHEMAS:
+        field = schema.model_fields.get(key.replace("-", "_"))
+        if field is None or not isinstance(field.default, str | int | float | None):
+            continue
+        if (
+            field.default == 0
+        ):  # It can stand for an unknown amount, which the loader rejects if it is stated.
+            continue
+        with suppress(ValidationError):
+            stated = schema.model_validate(entry | {key: field.default})
+            if vars(stated) == vars(schema.model_validate(entry)):
+                return field.default
+    return _ABSENT
