@@ -147,6 +147,23 @@ def test_an_experiment_is_saved_only_once_it_is_adopted() -> None:
     assert editor.cluster == edited
 
 
+def test_a_refusal_names_the_component_and_the_label_of_the_field() -> None:
+    editor = open_editor()
+    submit(editor, "ethereum", {"requests-per-second": "-5"})
+    assert "✖ ethereum: peak requests/s: should be greater than or equal to 0" in editor._message.value
+
+
+def test_the_experiment_names_the_chain_that_gets_each_extra_worker() -> None:
+    editor = open_editor(meshlab.load("hardened"))
+    first, second, _ = editor._extra_workers.value.split("<br>")
+    assert first == "Extra worker 1 copies worker-6 and adds a replica of tron."
+    assert second == "Extra worker 2 copies worker-5 and adds a replica of ethereum."
+    editor.set_sliders(workers=2)
+    editor.adopt()
+    assert [editor.cluster.workload(name).replicas for name in ("tron", "ethereum", "solana")] == [3, 3, 2]
+    assert editor._extra_workers.value.startswith("Extra worker 1 copies worker-8")
+
+
 def test_a_double_click_on_save_only_asks_and_a_typed_value_stops_it() -> None:
     editor = open_editor(meshlab.load(meshlab.reference().save("cluster.yaml")))
     submit(editor, "tron", {"requests-per-second": "3000"})

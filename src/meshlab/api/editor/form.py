@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 
 import ipywidgets as widgets
@@ -10,7 +12,7 @@ import ipywidgets as widgets
 from meshlab.api.editor.additions import NEW_KINDS, list_new_fields
 from meshlab.api.editor.fields import Field, list_editable_components, list_fields
 from meshlab.base.messages.sanitize import join_names
-from meshlab.model import Component, Machine, Topology
+from meshlab.model import Component, InputError, Machine, MeshlabError, Topology
 from meshlab.views.panels.components.panel import render_caveat
 from meshlab.views.topology.pools import group_machines
 
@@ -18,6 +20,8 @@ _LABEL_STYLE = {"description_width": "120px"}
 _NEW_CHOICES = {f"new:{kind}": kind for kind in NEW_KINDS}
 _CLUSTER_CHOICE = "cluster:"
 """Beside the names of components and pools, the picker has these values: a new component, and the cluster itself."""
+_CALL_PATTERN = re.compile(r"\w+\('(?P<name>.*)'\)")
+"""The call that an edit's problem cites, such as ``update('ethereum')``."""
 
 
 class ComponentForm:
@@ -119,6 +123,19 @@ class ComponentForm:
             if typed.get(field.key, field.value) != field.value
         ]
         return join_names(names) if names else ""
+
+    def describe_error(self, error: MeshlabError) -> str:
+        """Return an error's text with the component instead of the Python call, and a field's label for its key."""
+        if not isinstance(error, InputError):
+            return str(error)
+        labels = {field.key: field.label for field in self._fields}
+        problems = []
+        for problem in error.problems:
+            call = _CALL_PATTERN.fullmatch(problem.file)
+            key, separator, reason = problem.message.partition(": ")
+            message = labels.get(key, key) + separator + reason
+            problems.append(replace(problem, file=call["name"] if call else problem.file, message=message))
+        return "\n".join(map(str, problems))
 
     def _show_note(self) -> None:
         unapplied = self.describe_unapplied()

@@ -31,7 +31,7 @@ from meshlab.base.messages.sanitize import join_truncated, shorten
 from meshlab.base.reporting.html import render_message
 from meshlab.capacity.evaluated_design import EvaluatedDesign
 from meshlab.capacity.usage.limits import find_component
-from meshlab.capacity.whatif.change import apply_change
+from meshlab.capacity.whatif.change import apply_change, describe_extra_workers
 from meshlab.model import InputError, MeshlabError, State
 from meshlab.model.components import is_specified
 from meshlab.model.imported_chains import list_chains
@@ -42,7 +42,7 @@ from meshlab.views.panels.components.outputs import BackgroundOutputs
 from meshlab.views.panels.components.panel import Panel, render_collapsed, synchronized
 from meshlab.views.panels.components.purchases import render_purchases
 from meshlab.views.panels.failures import FailurePanel
-from meshlab.views.panels.whatif import WhatIfPanel, list_settings
+from meshlab.views.panels.whatif import MAX_EXTRA_WORKERS, WhatIfPanel, list_settings
 from meshlab.views.state_badges import render_status
 from meshlab.views.whatif_tables import render_chains
 
@@ -65,7 +65,8 @@ def _button_action[**P](method: Callable[Concatenate[Any, P], None]) -> Callable
         try:
             method(editor, *args, **kwargs)
         except MeshlabError as error:
-            editor._show_message("<br>".join(map(render_message, f"✖ {error}".splitlines())), is_error=True)
+            lines = f"✖ {editor._form.describe_error(error)}".splitlines()
+            editor._show_message("<br>".join(map(render_message, lines)), is_error=True)
 
     return synchronized(run)
 
@@ -228,6 +229,7 @@ class DesignEditor[DesignT: Design](Panel):
     def _refresh(self) -> None:
         if self._container is not None:
             self._form.set_topology(self.cluster.topology)
+            self._show_extra_workers()
             self._undo_button.disabled = len(self._history) == 1
             self._show_message("")
             self._outputs.submit(self.what_if.base)
@@ -295,6 +297,7 @@ class DesignEditor[DesignT: Design](Panel):
 
     def _build_what_if_section(self) -> list[widgets.Widget]:
         section = widgets.VBox()
+        self._extra_workers = widgets.HTML()
         self._what_if_toggle = widgets.ToggleButton(
             description="What if growth or load changes?",
             tooltip="show or hide an experiment, which is no part of the design",
@@ -303,12 +306,17 @@ class DesignEditor[DesignT: Design](Panel):
 
         def show(is_open: bool) -> None:
             # The experiment is not evaluated until the section is first opened.
-            section.children = section.children or self.what_if.build_view(self._adopt_and_report)
+            if not section.children:
+                section.children = [self._extra_workers, *self.what_if.build_view(self._adopt_and_report)]
             section.layout.display = "flex" if is_open else "none"
 
         self._what_if_toggle.observe(lambda change: show(change["new"]), names="value")
         self._what_if_toggle.value = self._show_sliders
         return [self._what_if_toggle, section]
+
+    def _show_extra_workers(self) -> None:
+        descriptions = describe_extra_workers(self.cluster.topology, MAX_EXTRA_WORKERS)
+        self._extra_workers.value = "<br>".join(map(escape, descriptions))
 
     def _build_file_controls(self) -> widgets.HBox:
         self._undo_button = widgets.Button(description="Undo", layout={"width": "70px", "flex": "none"})

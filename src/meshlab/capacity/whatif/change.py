@@ -2,9 +2,11 @@
 
 from dataclasses import dataclass, replace
 from functools import lru_cache
+from itertools import cycle, islice
 
+from meshlab.base.messages.sanitize import join_names
 from meshlab.capacity.explore.workers import add_worker
-from meshlab.model import InputError, Link, Machine, Topology
+from meshlab.model import InputError, Link, Machine, Topology, Workload
 from meshlab.model.components.settings import DemandStep
 from meshlab.model.imported_chains import list_chains
 from meshlab.model.resolved_design import ResolvedDesign, resolve
@@ -60,12 +62,35 @@ def apply_change(topology: Topology, change: Change) -> Topology:
     if change.distance != 1:
         for link in list_inter_site_links(topology):
             variant = variant.with_component(replace(link, latency=link.latency.scaled(change.distance)))
+    for template in _choose_templates(topology, change.workers):
+        variant = _clone_worker(variant, template)
+    return variant
+
+
+def describe_extra_workers(topology: Topology, count: int) -> list[str]:
+    """Say for each extra worker, in order, which worker it copies and which workloads gain a replica."""
+    descriptions = []
+    for number, template in enumerate(_choose_templates(topology, count), start=1):
+        names = [workload.name for workload in _list_copied_workloads(topology, template)]
+        replicas = f" and adds a replica of {join_names(names)}" if names else ""
+        descriptions.append(f"Extra worker {number} copies {template.name}{replicas}.")
+    return descriptions
+
+
+def _choose_templates(topology: Topology, count: int) -> list[Machine]:
+    """Return the worker that each extra one copies, starting with the last."""
     reserved = {name for workload in resolve(topology).planned for name in workload.machines}
     workers = topology.workers[::-1]
-    templates = [worker for worker in workers if worker.name not in reserved] or list(workers)
-    for index in range(change.workers if templates else 0):
-        variant = _clone_worker(variant, templates[index % len(templates)])
-    return variant
+    templates = [worker for worker in workers if worker.name not in reserved] or workers
+    return list(islice(cycle(templates), max(count, 0)))
+
+
+def _list_copied_workloads(topology: Topology, worker: Machine) -> list[Workload]:
+    return [
+        workload
+        for workload in topology.workloads
+        if worker.name in workload.machines[: workload.replicas] and not workload.group
+    ]
 
 
 @lru_cache(maxsize=32)
@@ -82,11 +107,7 @@ def resolve_change(design: ResolvedDesign, change: Change) -> ResolvedDesign:
 def _clone_worker(topology: Topology, worker: Machine) -> Topology:
     """Add a copy of `worker`, with one more replica of each blockchain node that runs on it."""
     variant, name = add_worker(topology, worker)
-    for workload in topology.workloads:
-        active_machines = workload.machines[: workload.replicas]
-        if worker.name in active_machines and not workload.group:
-            machines = (*active_machines, name, *workload.machines[workload.replicas :])
-            variant = variant.with_component(
-                replace(workload, machines=machines, replicas=workload.replicas + 1)
-            )
+    for workload in _list_copied_workloads(topology, worker):
+        machines = (*workload.machines[: workload.replicas], name, *workload.machines[workload.replicas :])
+        variant = variant.with_component(replace(workload, machines=machines, replicas=workload.replicas + 1))
     return variant
