@@ -17,7 +17,9 @@ from meshlab.api.methods.failures import FailureMethods
 from meshlab.api.methods.latency import LatencyMethods
 from meshlab.api.methods.planning import PlanningMethods
 from meshlab.base.keywords import accepts_spec_keys
+from meshlab.capacity.inputs import with_spec_usage
 from meshlab.model import InputError, Topology
+from meshlab.model.spec import load
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -104,8 +106,6 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
         False
         """
         from meshlab.api.analysis.check import DesignCheck
-        from meshlab.capacity.inputs import with_spec_usage
-        from meshlab.model.spec import load
 
         horizon_s = arguments.parse_horizon(horizon)
         day = arguments.parse_date(on)

@@ -45,8 +45,10 @@ from meshlab.base.reporting.html import Cell, html_table, keep_dates_whole
 from meshlab.capacity.chains import list_replica_outages
 from meshlab.capacity.cost.payback import Payback, list_paybacks
 from meshlab.capacity.evaluated_design import Conditions, EvaluatedDesign
+from meshlab.capacity.explore.sizing import size_workers
 from meshlab.capacity.forecast.headroom import GROWTH
 from meshlab.capacity.forecast.unknown_storage import describe_unknown_storage
+from meshlab.capacity.purchasing.schedule import build_schedule
 from meshlab.capacity.report.formatting import span
 from meshlab.model import InputError, Topology
 from meshlab.model.imported_chains import list_chains
@@ -56,6 +58,7 @@ from meshlab.simulate.availability.exact.promise import MONTH_S
 from meshlab.simulate.availability.long_run import describe_yearly_requests
 from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
 from meshlab.simulate.verdict.headlines import capitalize, describe_row
+from meshlab.views.plots.design_bars import plot_design_bars
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -302,9 +305,6 @@ class DesignComparison(Result):
         """Return the orders of each design, as `Cluster.size_workers` does."""
         import pandas as pd
 
-        from meshlab.capacity.explore.sizing import size_workers
-        from meshlab.capacity.purchasing.schedule import build_schedule
-
         frames = {}
         for design in self._designs:
             horizon_s, growth = self._conditions.horizon_s, self._conditions.growth
@@ -377,7 +377,6 @@ class DesignComparison(Result):
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw what users lose with each design, its latency and its bill. On `ax`, draw only the first of these."""
-        from meshlab.views.plots.design_bars import plot_design_bars
 
         labels = [design.label for design in self._designs]
         series = list_plotted_series(self._designs, has_objective=self.objective is not None)

@@ -17,8 +17,10 @@ from meshlab.api.listings import Records
 from meshlab.api.project.spec_file import find_spec, open_spec
 from meshlab.base.keywords import accepts_spec_keys
 from meshlab.capacity.inputs import with_spec_usage
+from meshlab.capacity.usage.sample import build_sample_usage
 from meshlab.model import InputError, Machine, Topology, spec
 from meshlab.model.components import Overlay, Site, Zone
+from meshlab.model.reference_date import today
 from meshlab.model.spec.schemas.cluster import MachineSpec
 from meshlab.views.progress_bar import NotebookProgressBar
 
@@ -162,8 +164,6 @@ def starter() -> Cluster:
     >>> meshlab.starter().size_workers().status
     'ends'
     """
-    from meshlab.capacity.usage.sample import build_sample_usage
-    from meshlab.model.reference_date import today
 
     return load(spec.data_file("starter.yaml")).with_inputs(usage=build_sample_usage(today()))
 

@@ -23,6 +23,7 @@ from meshlab.importers import import_design
 from meshlab.importers.condensed import assumed_fields, dump_condensed_spec
 from meshlab.importers.format_hints import is_spec
 from meshlab.importers.snapshot.files import is_snapshot_source
+from meshlab.importers.snapshot.storage import save_snapshot
 from meshlab.importers.table import detect_format
 from meshlab.live.target_lookup import TARGET_FILE, format_target_file
 from meshlab.model.reference_date import today
@@ -108,7 +109,6 @@ def init_from_cluster(directory: str | Path, discover: Callable[[], DiscoveredCl
         The folder has one of these files already. The cluster is not contacted then.
     """
     from meshlab.api.live.usage import USAGE_FILE, save_usage
-    from meshlab.importers.snapshot.storage import save_snapshot
 
     folder = Path(directory).expanduser()
     recover_folder(folder)

@@ -19,14 +19,18 @@ from meshlab.base.parsing.table import CsvTable, parse_table, read_table, table_
 from meshlab.capacity.progress import Progress
 from meshlab.capacity.usage.readings import describe_lower_peaks
 from meshlab.capacity.usage.sample import SAMPLE_USAGE_FILE, SAMPLE_USAGE_NOTE
+from meshlab.capacity.usage.series import Usage, from_frame, read_series
 from meshlab.model import Topology
 from meshlab.model.components.settings import UsageFiles
 from meshlab.model.hardware.instances import instance_type
+from meshlab.model.spec import load
 from meshlab.model.tables import loading as tables
 from meshlab.model.tables.clients import RowSelector, build_row_selector
 from meshlab.model.tables.invoices import parse_invoices
 from meshlab.model.tables.loading import RangeRow, WorkloadRowKey
 from meshlab.model.tables.validation import COLUMNS, REQUIRED_COLUMNS, is_exchange_rate
+from meshlab.prometheus.client import Prometheus
+from meshlab.prometheus.selector import parse_selector
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -131,7 +135,6 @@ def with_spec_usage[T: Topology](topology: T) -> T:
 def _read_batch(topology: Topology, entry: UsageFiles) -> UsageBatch:
     """Read an entry's files. They describe the spec `measured_on`, unless they have samples after `until`."""
     from meshlab.capacity.usage.batches import find_last_day, measure_batch
-    from meshlab.model.spec import load
 
     files = [_find_named_file(topology, name) for name in entry.files]
     usage = _read_usage(files, prometheus=None, selector="", end=0.0, history=0.0, progress=None)
@@ -196,9 +199,6 @@ def _read_usage(
 ) -> Usage:
     from meshlab.capacity.usage.prometheus import query_usage
     from meshlab.capacity.usage.selection import require_one_cluster, select
-    from meshlab.capacity.usage.series import Usage
-    from meshlab.prometheus.client import Prometheus
-    from meshlab.prometheus.selector import parse_selector
 
     sources = list(_load_usage_sources(usage)) if _is_provided(usage) else []
     series = select(
@@ -219,7 +219,6 @@ def _read_usage(
 
 def _load_usage_sources(source: Any) -> Iterator[Usage]:
     from meshlab.capacity.usage.node_dashboard import from_node_dashboard
-    from meshlab.capacity.usage.series import Usage, from_frame, read_series
 
     for item in source if isinstance(source, (list, tuple)) else [source]:
         if isinstance(item, Usage):

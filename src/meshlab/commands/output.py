@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from dataclasses import asdict, replace
 from errno import EISDIR
 from pathlib import Path
+from tempfile import TemporaryFile
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -171,7 +172,6 @@ def ensure_writable(file: Path | None, *, folder: bool = False) -> None:
     InputError
         The path has the wrong type, its parent is missing, permission is denied, or the disk is full.
     """
-    from tempfile import TemporaryFile
 
     if file is None:
         return

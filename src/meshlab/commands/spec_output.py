@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshlab.base.errors import InputError
+from meshlab.base.folders import keep_backup, lock_folder
 from meshlab.commands.output import print_notice, write_output
 
 if TYPE_CHECKING:
@@ -32,7 +33,6 @@ def format_spec(topology: Topology, output: Path | None, sources: Iterable[Path]
 
 def write_spec(output: Path, text: str) -> None:
     """Write a spec. If the file has another text, keep a backup and say where."""
-    from meshlab.base.folders import keep_backup, lock_folder
 
     with lock_folder(Path(os.path.realpath(output)).parent):
         backup = keep_backup(output, text.encode())

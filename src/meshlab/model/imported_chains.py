@@ -3,16 +3,10 @@
 An import marks such a node with "gaps", which are ``field: reason`` notes on what it had to assume or leave out.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from meshlab.model.components.workload import Workload
 from meshlab.model.image_names import split_base_name
 from meshlab.model.profiles import CHAINS
-
-if TYPE_CHECKING:
-    from meshlab.model.topology import Topology
+from meshlab.model.topology import Topology
 
 
 def describe_lost_role(reason: str, network: str, role: str = "") -> tuple[str, ...]:

@@ -4,24 +4,19 @@ A spec can list workloads that start later, clients that a hard fork stops, and 
 applies those, so that no two answers can evaluate different clusters. A ruff rule in `pyproject.toml` enforces that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 from datetime import date, timedelta
 from functools import cached_property, lru_cache
-from typing import TYPE_CHECKING
 
 from meshlab.base.environment.clock import today
 from meshlab.model.assumptions.scope import Scope, compute_scope
 from meshlab.model.chains.load import ChainLoad, build_chain_load
 from meshlab.model.components.workload import Workload
 from meshlab.model.health.forks import apply_forks_on, assume_upgraded, find_missed_forks
+from meshlab.model.tables.fork_readiness import ForkReadiness
 from meshlab.model.topology import Topology
 from meshlab.model.topology_cache import cache_per_topology
-
-if TYPE_CHECKING:
-    from meshlab.model.tables.fork_readiness import ForkReadiness
 
 _RECENT_DESIGNS = 64
 

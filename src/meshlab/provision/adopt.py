@@ -5,14 +5,12 @@ cluster keeps managing it. A bring-up plan for it only runs checks, because reco
 a spec cannot express.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
 from ipaddress import ip_address, ip_network
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlsplit
 
 from meshlab.importers.configs.kubectl import import_snapshot
@@ -20,9 +18,13 @@ from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.importers.snapshot import Snapshot
 from meshlab.importers.snapshot.kinds import WORKLOAD_KINDS
 from meshlab.live.access.router import AccessRouter
+from meshlab.live.kubernetes import connect
+from meshlab.live.kubernetes_snapshot import read_kubernetes
 from meshlab.live.secret import Secret
+from meshlab.live.talos.client import TalosClient
 from meshlab.live.talos.resources import MEMBER
 from meshlab.live.talos.secrets_bundle import SecretsBundle, SecretsBundleError, UnsupportedConfiguration
+from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import ReachRule, Target, state_root
 from meshlab.model import InputError, LiveError, Machine, Topology
 from meshlab.provision.compare import has_only_checks, is_wait_step
@@ -40,10 +42,6 @@ from meshlab.provision.systems.talos.cluster_operations import (
     FetchKubeconfig,
     WaitForEtcdVoters,
 )
-
-if TYPE_CHECKING:
-    from meshlab.live.talos.client import TalosClient
-    from meshlab.live.talos.talosconfig import Talosconfig
 
 CHECK_DURATION = StepDuration(1.0, 0.5, 0.5)
 ADOPTED = "adopted"
@@ -178,8 +176,6 @@ def _extract_secrets(configurations: Iterable[Secret[str]]) -> SecretsBundle:
 
 def _read_workloads(kubeconfig: Secret[str], router: AccessRouter, control_plane: Sequence[str]) -> Snapshot:
     """Read the objects that affect capacity. Raises `LiveError` if no API server responds."""
-    from meshlab.live.kubernetes import connect
-    from meshlab.live.kubernetes_snapshot import read_kubernetes
 
     with connect(kubeconfig, dial=router.dial, endpoints=router.api_servers(control_plane)) as api:
         api.text("GET", "/version")  # one timeout instead of one for each kind
@@ -194,7 +190,6 @@ def store_credentials(discovered: DiscoveredCluster, topology: Topology, target:
     InputError
         The target already holds another cluster of that name, or one that meshlab created.
     """
-    from meshlab.live.talos.talosconfig import Talosconfig
 
     control_plane = [machine.address for machine in topology.control_plane]
     talosconfig = Talosconfig.issue(discovered.secrets, topology.name, endpoints=control_plane)

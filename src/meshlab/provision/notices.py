@@ -9,11 +9,14 @@ from typing import TYPE_CHECKING
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.parsing.coercion import dig
 from meshlab.model import Topology
+from meshlab.model.components import Firewall, LoadBalancer
 from meshlab.provision.plan import step_ids
 from meshlab.provision.systems.kubernetes.objects import ApplyManifest
 from meshlab.provision.systems.kubernetes.waits import PodNetworkReady
 from meshlab.provision.systems.talos.cluster_operations import WaitForMesh
 from meshlab.provision.systems.vault.initialization import InitializeVault
+from meshlab.provision.systems.vault.seal import check_kms_support
+from meshlab.review.facts import FACTS_EXPIRED, check_facts_expired
 from meshlab.review.tested_versions import list_untested
 
 if TYPE_CHECKING:
@@ -86,7 +89,6 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
 
 def _describe_expired_facts(plan: Plan, topology: Topology) -> list[str]:
     """Repeat the review's warning, unless the spec accepts it. It is no part of the plan, whose hash has no date."""
-    from meshlab.review.facts import FACTS_EXPIRED, check_facts_expired
 
     is_accepted = any(risk.rule == FACTS_EXPIRED for risk in topology.accepted_risks)
     if plan.purpose == "destroy" or is_accepted:
@@ -95,7 +97,6 @@ def _describe_expired_facts(plan: Plan, topology: Topology) -> list[str]:
 
 
 def _format_plan_notices(plan: Plan, topology: Topology) -> list[str]:
-    from meshlab.model.components import LoadBalancer
     from meshlab.provision.compare import has_only_checks
     from meshlab.provision.connectivity import describe_firewalls
     from meshlab.provision.drain_preview import format_drain_notices
@@ -158,7 +159,6 @@ def _format_plan_notices(plan: Plan, topology: Topology) -> list[str]:
 
 def _describe_ec2_omissions(topology: Topology) -> list[str]:
     """Name the disks and firewalls of the spec that EC2 instances do not get."""
-    from meshlab.model.components import Firewall
 
     aws_sites = {site.name for site in topology.sites if site.place == "aws-region"}
     lines = [
@@ -235,7 +235,6 @@ def _describe_scaling_groups(topology: Topology) -> list[str]:
 def _describe_workload_omissions(topology: Topology, *, sets_firewalls: bool) -> list[str]:
     from meshlab.provision.connectivity import describe_exposure, describe_port_forwarding
     from meshlab.provision.systems.monitoring import describe_monitoring_gaps
-    from meshlab.provision.systems.vault.seal import check_kms_support
     from meshlab.provision.unapplied import describe_missing_chain_inputs
 
     lines = [

@@ -10,6 +10,10 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Literal, get_args
 
 from meshlab.base.errors import InputError
+from meshlab.live.circuit_breaker import share_breaker
+from meshlab.live.clients import Clients
+from meshlab.live.target import Target
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.secret_store.operations import AdoptResources
 
 if TYPE_CHECKING:
@@ -233,13 +237,11 @@ class PlanRequest:
         compare_live
             Whether a new plan is compared with the live systems.
         """
-        from meshlab.live.circuit_breaker import share_breaker
         from meshlab.provision.maintenance.snapshots import require_vault_token
         from meshlab.provision.ownership import NotOwned
         from meshlab.provision.partial_update import limit_to_available
         from meshlab.provision.protection.running_pods import with_running_pods
         from meshlab.provision.run.handover import catch_up
-        from meshlab.provision.state.workspace import Workspace
 
         is_revision_unchecked = compare_live and not catch_up(topology, target)
         # The circuit breaker stops calling a host that has not answered. Only a bring-up uses it: maintenance plans
@@ -270,8 +272,6 @@ class PlanRequest:
 
     def preview(self, topology: Topology, mode: Mode | None = None) -> Plan:
         """Return a plan that is not compared with any live system, and that cannot be applied."""
-        from meshlab.live.clients import Clients
-        from meshlab.live.target import Target
 
         with TemporaryDirectory(prefix="meshlab-preview-") as folder:
             # A real target gives real durations; with no clients, nothing can be contacted.

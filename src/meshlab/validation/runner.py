@@ -14,6 +14,8 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+
 from meshlab.emulate.kubernetes.upstream.server import describe_program, find_api_server_binary
 from meshlab.emulate.processes import binaries
 from meshlab.validation.api import trials as api_trials
@@ -143,7 +145,6 @@ def collect_versions(experiment: Experiment) -> dict[str, str]:
 
 def reduce_to_quantiles(host: HostMeasurements) -> HostMeasurements:
     """Reduce each host sample to evenly spaced quantiles, rounded to a microsecond."""
-    import numpy as np
 
     grid = (np.arange(STORED_QUANTILES) + 0.5) / STORED_QUANTILES
     # Mesh experiments measure nothing on the host, so they have no status call latencies (`ask`).

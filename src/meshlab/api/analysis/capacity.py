@@ -30,6 +30,8 @@ from meshlab.api.result import (
     mark_warnings,
     reword_note,
 )
+from meshlab.capacity.explore.pod_limits import list_due_limits
+from meshlab.capacity.explore.sizing import size_pools
 from meshlab.capacity.forecast import Recovery, fits, list_workload_sizes, recoveries, summarise_capacity
 from meshlab.capacity.forecast.checks import ClusterDemand
 from meshlab.capacity.forecast.end_dates import format_amount
@@ -39,6 +41,7 @@ from meshlab.capacity.forecast.request_forecast import iter_all_forecasts
 from meshlab.capacity.forecast.volume_limits import describe_small_requests
 from meshlab.capacity.inputs import describe_unused_inputs
 from meshlab.capacity.outlook import CapacityPrediction, DatedFinding
+from meshlab.capacity.purchasing.schedule import build_schedule
 from meshlab.capacity.report.dates import Runout
 from meshlab.capacity.report.formatting import DAYS, MOST_YEARS, to_sentence
 from meshlab.capacity.usage.limits import ETCD_QUOTA_BYTES
@@ -130,7 +133,6 @@ class Capacity(Result):
     @cached_property
     def _sizing(self) -> Sizing | None:
         """The fix for each pool; None if no pool needs one, or if the cluster is too large."""
-        from meshlab.capacity.explore.pod_limits import list_due_limits
 
         headroom = self.headroom
         needs_fix = (
@@ -143,7 +145,6 @@ class Capacity(Result):
         return self._size_pools() if self._needs_schedule or (needs_fix and is_small) else None
 
     def _size_pools(self) -> Sizing:
-        from meshlab.capacity.explore.sizing import size_pools
 
         with NotebookProgressBar("Sizing the workers") as bar:
             progress = self._progress or bar.update
@@ -155,7 +156,6 @@ class Capacity(Result):
     def _schedule(self) -> Schedule | None:
         if self._sizing is None:
             return None
-        from meshlab.capacity.purchasing.schedule import build_schedule
 
         return build_schedule(self._sizing, self._budget, seed=self._seed, progress=self._progress)
 
@@ -169,7 +169,6 @@ class Capacity(Result):
 
     def schedule(self) -> pd.DataFrame:
         """Return the orders, as `Cluster.size_workers` does."""
-        from meshlab.capacity.purchasing.schedule import build_schedule
 
         return build_order_frame(self._schedule or build_schedule(self._size_pools(), seed=self._seed))
 

@@ -11,6 +11,8 @@ from datetime import date
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, cast
 
+import numpy as np
+
 from meshlab.api import arguments
 from meshlab.api.orders import build_order_frame, fold_orders, format_order_frame
 from meshlab.api.result import (
@@ -208,7 +210,6 @@ class Sweep(Table):
 
     def _display_frame(self) -> pd.DataFrame:
         """The rows that differ between the values come first."""
-        import numpy as np
 
         frame = self.to_frame()
         return frame.iloc[np.argsort(self._find_constant_rows(frame), kind="stable")]

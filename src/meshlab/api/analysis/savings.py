@@ -13,6 +13,8 @@ from datetime import date
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+import yaml
+
 from meshlab.api import arguments
 from meshlab.api.analysis.check import ChangeChecker
 from meshlab.api.result import (
@@ -133,7 +135,6 @@ class Rightsizing(Table):
 
         A file that you wrote or edited is refused. With `overwrite`, it is replaced and gets a backup.
         """
-        import yaml
 
         files = {}
         for patch in self.patches():

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 
 import pandas as pd
 
+import meshlab
 from meshlab.api import arguments
 from meshlab.api.incidents.frames import tabulate_counterfactuals
 from meshlab.api.incidents.inputs import PathArgument
@@ -143,7 +144,6 @@ class Counterfactuals(Table):
 
 
 def _to_cluster(topology: Topology) -> Design:
-    import meshlab
 
     return topology if isinstance(topology, meshlab.Cluster) else meshlab.load(topology)
 

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from meshlab.api.arguments import Duration, explain_call_errors, parse_duration
 from meshlab.api.incidents.incident import Incident
 from meshlab.api.incidents.inputs import PathArgument
 from meshlab.api.incidents.loading import load_incident
+from meshlab.live.target import Target
 from meshlab.model import InputError, MeshlabError, Topology
 from meshlab.model.topology import UnknownComponent
 from meshlab.views.panels.fault_injection import BreakPanel
 from meshlab.views.progress_bar import NotebookProgressBar
-
-if TYPE_CHECKING:
-    from meshlab.live.target import Target
 
 
 class Drill(BreakPanel):

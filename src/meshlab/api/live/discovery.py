@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlsplit
 
 from meshlab.api.live import arguments
 from meshlab.api.live.binding import Binding, bind
 from meshlab.api.live.capture.cluster import open_connections, take_snapshot
 from meshlab.api.live.capture.parallel import Progress
+from meshlab.capacity.usage.series import Usage
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.from_snapshot import topology_of
 from meshlab.importers.snapshot import Outcome, Snapshot
 from meshlab.live.kube_context import KubeContext
 from meshlab.model import LiveError, Topology
-
-if TYPE_CHECKING:
-    from meshlab.capacity.usage.series import Usage
 
 TIMEOUT_S = 120.0
 ROLE_HINT = "`meshlab snapshot --print-role` prints the read-only ClusterRole that is needed"

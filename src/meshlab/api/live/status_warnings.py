@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
+from meshlab.live.talos.system_volumes import RUNTIME_MOUNTS
 from meshlab.model.hardware.missing_disks import describe_missing_disks
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.systems.omni.calls import BYPASS_OMNI_HINT
@@ -90,7 +91,6 @@ def format_node_warnings(
     nodes: Mapping[str, NodeHealthReport], format_request: Callable[[PlanRequest], str]
 ) -> Iterator[str]:
     """Yield the warnings about each machine's clock and volumes."""
-    from meshlab.live.talos.system_volumes import RUNTIME_MOUNTS
     from meshlab.provision.maintenance.clocks import NTP_HINT
     from meshlab.provision.maintenance.disk_space import USER_VOLUME_FULL_HINT
     from meshlab.provision.systems.talos.maintenance.node_health import VOLUME_FULL_THRESHOLD

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Self
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration, Names
 from meshlab.api.design import Design, get_topology_fields
+from meshlab.api.listings import Scenarios
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -107,7 +108,6 @@ class FailureMethods(Design):
         >>> "lose-zone" in meshlab.reference().scenarios()
         True
         """
-        from meshlab.api.listings import Scenarios
         from meshlab.simulate.scenario.bundled import bundled_scenarios
 
         return Scenarios(bundled_scenarios(self._validated_topology))

@@ -10,6 +10,9 @@ from typing import TYPE_CHECKING, Any, Self
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration, Names
 from meshlab.api.design import Design
+from meshlab.capacity.examples import add_example_offers, drop_unused_examples
+from meshlab.capacity.inputs import with_inputs
+from meshlab.capacity.usage.readings import list_unused_columns
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -77,9 +80,6 @@ class PlanningMethods(Design):
         >>> round(cluster.cost(samples=200).to_frame().loc["Omni subscription", "usd_per_month"])
         100
         """
-        from meshlab.capacity.examples import add_example_offers
-        from meshlab.capacity.inputs import with_inputs
-        from meshlab.capacity.usage.readings import list_unused_columns
 
         history_s = arguments.parse_duration("history", history)
         with_tables = with_inputs(
@@ -158,7 +158,6 @@ class PlanningMethods(Design):
         False
         """
         from meshlab.api.analysis.capacity import Capacity
-        from meshlab.capacity.inputs import with_inputs
 
         horizon_s = arguments.parse_horizon(horizon)
         day = arguments.parse_date(on)
@@ -205,7 +204,6 @@ class PlanningMethods(Design):
         True
         """
         from meshlab.api.analysis.cost import Cost
-        from meshlab.capacity.inputs import with_inputs
 
         design = with_inputs(
             self._validated_topology if by == "item" else self._prepare_design(), prices=prices
@@ -289,7 +287,6 @@ class PlanningMethods(Design):
         80.0
         """
         from meshlab.api.analysis.savings import Rightsizing
-        from meshlab.capacity.inputs import with_inputs
 
         horizon_s = arguments.parse_horizon(horizon)
         day = arguments.parse_date(on)
@@ -424,7 +421,6 @@ class PlanningMethods(Design):
         )
 
     def _adopt_design(self, design: Topology) -> Self:
-        from meshlab.capacity.examples import drop_unused_examples
 
         return self._with_topology(drop_unused_examples(design))
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import astuple
 from html import escape
-from typing import TYPE_CHECKING
+
+import pandas as pd
 
 from meshlab.api.provisioning.options import build_request
 from meshlab.api.result import (
@@ -27,9 +28,6 @@ from meshlab.provision.state.hung_writer import protect_this_process
 from meshlab.provision.state.workspace import Workspace
 from meshlab.views.links import link_manual
 from meshlab.views.tables import Sheet
-
-if TYPE_CHECKING:
-    import pandas as pd
 
 _STATUS_LABELS = {"fail": "✖\N{NO-BREAK SPACE}fail", "unknown": "?\N{NO-BREAK SPACE}unknown"}
 _LEADING_CHECKS = ("disk.install/", "disk.data/", "outside.")

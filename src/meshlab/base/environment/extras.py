@@ -5,6 +5,7 @@ import re
 import shlex
 import sys
 from collections.abc import Iterator
+from importlib import metadata
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -61,7 +62,6 @@ def install_command(extra: str) -> str:
     meshlab is not on a package index, so the command names the path or URL that it was installed from (PEP 610).
     If that is unknown or gone, the command lists the extra's packages instead.
     """
-    from importlib import metadata
 
     try:
         distribution = metadata.distribution("meshlab")
@@ -88,7 +88,6 @@ def find_remote_url() -> str:
 
 
 def _read_origin() -> dict[str, Any]:
-    from importlib import metadata
 
     try:
         return dict(json.loads(metadata.distribution("meshlab").read_text("direct_url.json") or "{}"))
@@ -130,7 +129,6 @@ def _find_extras_providing(module: str) -> list[str]:
 
 def _read_extras() -> dict[str, set[str]]:
     """Return the packages of each extra, including those of nested extras."""
-    from importlib import metadata
 
     try:
         requirements = metadata.requires("meshlab") or []

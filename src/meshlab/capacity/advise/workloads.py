@@ -1,20 +1,14 @@
 """Advice for workloads that Kubernetes does not recover by itself."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from meshlab.base.messages.sanitize import join_names, join_truncated
+from meshlab.model import Topology
 from meshlab.model.worker_replacement import describe_replacement
-from meshlab.simulate.verdict.row import Resource
-
-if TYPE_CHECKING:
-    from meshlab.model import Topology
-    from meshlab.simulate.run.steady_state import WorkloadState
-    from meshlab.simulate.verdict.outcome import Outcome
-    from meshlab.simulate.verdict.row import LossRow
+from meshlab.simulate.run.steady_state import WorkloadState
+from meshlab.simulate.verdict.outcome import Outcome
+from meshlab.simulate.verdict.row import LossRow, Resource
 
 _OUT_OF_SERVICE_REMEDY = (
     "bring the node back, or confirm that it is powered off and run `kubectl taint node NODE "

@@ -9,6 +9,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+import numpy as np
+
 from meshlab.capacity.cost.line import (
     GB,
     GIB,
@@ -220,7 +222,6 @@ def _price_gp3_extras(volumes: Sequence[Disk], sampler: PriceSampler) -> Iterato
 
 
 def _price_transfer(flow: Flow, sampler: PriceSampler) -> BillLine:
-    import numpy as np
 
     item, boundary_label = {
         "zones": ("inter-az", "between zones"),
@@ -243,7 +244,6 @@ def _price_nat_traffic(
     machines: Sequence[Machine], traffic_flows: tuple[Flow, ...], sampler: PriceSampler
 ) -> BillLine:
     """Price NAT gateway processing for the internet traffic of instances without a public address."""
-    import numpy as np
 
     egress = [flow for flow in traffic_flows if flow.crosses == "internet"]
     private_fraction = sum(not machine.public_address for machine in machines) / len(machines)

@@ -1,11 +1,12 @@
 """The itemised monthly cost of a cluster, in the cloud and on premises."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.capacity.cost.aws import price_aws, price_aws_machines
 from meshlab.capacity.cost.clouds import price_other_clouds
@@ -29,14 +30,9 @@ from meshlab.model.chains.request_settings import get_caller_settings
 from meshlab.model.components import Host
 from meshlab.model.hardware.billing import EBS_TYPES
 from meshlab.model.network.internet import list_chain_sites
+from meshlab.model.tables.loading import RangeRow
 from meshlab.review.interface import join_names
 from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
-
-if TYPE_CHECKING:
-    import numpy as np
-    from numpy.typing import NDArray
-
-    from meshlab.model.tables.loading import RangeRow
 
 
 @dataclass(frozen=True)

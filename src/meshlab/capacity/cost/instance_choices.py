@@ -2,6 +2,8 @@
 
 import re
 
+import numpy as np
+
 from meshlab.capacity.cost.line import make_instance_line
 from meshlab.capacity.cost.price_sampling import PriceSampler
 from meshlab.model import Machine, Topology
@@ -79,7 +81,6 @@ def _is_neighbour(candidate: InstanceType, current: InstanceType) -> bool:
 
 def estimate_instance_price(machine: Machine, topology: Topology, sampler: PriceSampler) -> float | None:
     """Return the median USD per month of a machine without its disks and addresses; None if it has no price."""
-    import numpy as np
 
     region = get_price_region(machine, topology)
     if machine.monthly_cost is not None:

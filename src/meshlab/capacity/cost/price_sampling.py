@@ -4,11 +4,11 @@ A row is a range (low, mid, high) with its source. Only the user's rows have an 
 The key of a price is its item, followed by a space and its region unless that is the default one.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
-from typing import TYPE_CHECKING
+
+import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.base.parsing.table import normalize_column_name
 from meshlab.model import Topology
@@ -21,10 +21,6 @@ from meshlab.model.tables.loading import (
     make_price_key,
 )
 from meshlab.simulate.input_samples import draw_samples, triangular_quantile
-
-if TYPE_CHECKING:
-    import numpy as np
-    from numpy.typing import NDArray
 
 _PROPORTIONAL_TYPE = re.compile(r"[cimrt]\d[a-z-]*\.[\w-]+")
 """The EC2 types whose list price, within a family, is proportional to their memory."""
@@ -105,7 +101,6 @@ class PriceSampler:
 
     def get_median_price(self, item: str, region: str = "") -> float:
         """Return the exact median of a price, which does not depend on the seed."""
-        import numpy as np
 
         row = self._tables["price"][self._resolve_price_key(item, region)]
         return float(triangular_quantile(np.array(0.5), row.low, row.mid, row.high))
@@ -151,7 +146,6 @@ class PriceSampler:
         return "; ".join(dict.fromkeys(self._tables[table][name].source for name in names))
 
     def zeros(self) -> NDArray[np.float64]:
-        import numpy as np
 
         return np.zeros(self.count)
 

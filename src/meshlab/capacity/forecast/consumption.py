@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
+from meshlab.capacity.cost.traffic import sample_leader_rate, sample_watch_rate
 from meshlab.capacity.forecast.requirements import (
     ETCD_ROW_SELECTOR,
     RequirementCalculator,
@@ -509,7 +510,6 @@ def _sample_wireguard_load(
     control_plane = topology.control_plane
     if topology.overlay is None or not control_plane or not topology.raft_groups:
         return
-    from meshlab.capacity.cost.traffic import sample_leader_rate, sample_watch_rate
 
     groups = [group for group in topology.raft_groups if control_plane[0].name in group.voters]
     # The sampled rates are in bytes per second.

@@ -4,12 +4,9 @@ A `Basis` names the method and the sources behind a number, and a `Number` is a 
 A `Line`, such as a sentence or a table cell, is a tuple of strings and numbers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from meshlab.base.reporting.blocks import (
     Basis,
@@ -26,11 +23,9 @@ from meshlab.base.reporting.blocks import (
     get_fragments,
     to_plain_text,
 )
+from meshlab.capacity.purchasing.bill_steps import BillStep
 from meshlab.capacity.report.consequences import Consequence
 from meshlab.model.tables.loading import SourceDocument
-
-if TYPE_CHECKING:
-    from meshlab.capacity.purchasing.bill_steps import BillStep
 
 __all__ = [
     "Basis",

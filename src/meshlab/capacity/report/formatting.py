@@ -1,18 +1,13 @@
 """Format quantities for a plan: few digits, then the unit, then the interval in brackets."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from meshlab.base.messages.sanitize import format_count, join_truncated
 from meshlab.base.units import humanize_duration, humanize_size
+from meshlab.capacity.cost import CostItem
 from meshlab.model import Estimate
-
-if TYPE_CHECKING:
-    from meshlab.capacity.cost import CostItem
 
 MOST_YEARS = 20.0
 """A forecast further ahead is meaningless, and is shown as "beyond 20 y"."""

@@ -6,6 +6,7 @@ from typing import Annotated, Literal
 
 import typer
 
+from meshlab.base.messages.sanitize import join_names
 from meshlab.commands.output import Json, Overwrite, Spec, load_topology, print_notice, print_result
 
 
@@ -40,7 +41,6 @@ def export(
     Works offline; the files contain no secrets. `meshlab plan` recognises resources that Terraform creates from them.
     A later export to the same directory refuses what `meshlab check` refuses, and needs consent to erase data.
     """
-    from meshlab.base.messages.sanitize import join_names
     from meshlab.provision.export.files import README_FILE
     from meshlab.provision.export.folder import write_export
     from meshlab.provision.export.haproxy import HAPROXY_FILE, describe_proxy_gaps

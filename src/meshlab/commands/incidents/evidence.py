@@ -5,6 +5,7 @@ The diagnosis splits the logs into "episodes", periods of related symptoms, and 
 
 from __future__ import annotations
 
+import json
 import signal
 import sys
 from collections.abc import Callable, Iterator, Sequence
@@ -308,7 +309,6 @@ def events(
 
 
 def _print_events(folder: Path, as_json: bool) -> None:
-    import json
 
     from meshlab.incident.pipeline import read_incident
     from meshlab.incident.record import SAMPLES_FILE

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from typing import Any
-from urllib.parse import parse_qsl, unquote
+from urllib.parse import parse_qsl, unquote, urlencode
 from xml.sax.saxutils import escape
 
 _SERVICES_BY_SIGNING_NAME = {
@@ -197,7 +197,6 @@ def _compile_routes(service: str) -> list[tuple[str, str, re.Pattern[str]]]:
 
 def build_request(service: str, operation: str, params: Mapping[str, Any], region: str) -> AwsRequest:
     """Serialize a call as boto3 would, with a dummy signature that moto does not check."""
-    from urllib.parse import urlencode
 
     from botocore.serialize import create_serializer
 

@@ -22,7 +22,7 @@ from meshlab.emulate.kubespan.identity import PORT, KubeSpanIdentity
 from meshlab.emulate.kubespan.peer import PeerTunnel, State, next_endpoint, recalculate_state, with_endpoint
 from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.emulate.timings import Timings
-from meshlab.live._generated import talos_cluster_pb2, talos_kubespan_pb2
+from meshlab.live._generated import common_pb2, talos_cluster_pb2, talos_kubespan_pb2
 from meshlab.live.talos import resources as types
 
 cluster_pb: Any = talos_cluster_pb2
@@ -310,7 +310,6 @@ def prefix_message(network: str) -> Any:
 
 def endpoint_message(endpoint: str) -> Any:
     """Return the ``common.NetIPPort`` message for ``ip:port``."""
-    from meshlab.live._generated import common_pb2
 
     common: Any = common_pb2
     host, _, port = endpoint.rpartition(":")

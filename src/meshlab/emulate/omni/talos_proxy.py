@@ -8,6 +8,7 @@ from meshlab.emulate.omni.middleware import get_metadata
 from meshlab.emulate.talos.api import roles
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.api.server import RpcMethod
+from meshlab.emulate.talos.api.services import SERVICE_HANDLERS
 from meshlab.emulate.talos.api.tls import TalosCaller
 from meshlab.emulate.talos.environment import MachineProtocol
 from meshlab.live import rpc
@@ -28,7 +29,6 @@ class TalosProxy:
 
     def build_services(self) -> list[tuple[Any, Any]]:
         """Return a descriptor and proxy for each Talos service, except the COSI state, which Omni serves itself."""
-        from meshlab.emulate.talos.api.services import SERVICE_HANDLERS
 
         return [
             (service, self._build_service(service, handler_class))

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import lru_cache, partial
+from importlib.util import find_spec
 from pathlib import Path
 
 from meshlab.base.errors import MeshlabError
@@ -41,7 +42,6 @@ def _add_exe_suffix(name: str) -> str:
 
 
 def _package_dir(package: str) -> Path | None:
-    from importlib.util import find_spec
 
     spec = find_spec(package)
     if spec is None or spec.origin is None:

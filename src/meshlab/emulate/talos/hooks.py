@@ -1,13 +1,11 @@
 """Start and stop the etcd members, control-plane components and kubelets of emulated machines."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.etcd.member import EtcdMember
@@ -52,16 +50,13 @@ from meshlab.emulate.pods.pods import LocalPodRuntime
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.emulate.talos import pki as machine_pki
-from meshlab.emulate.talos.environment import MachineProcess
+from meshlab.emulate.talos.environment import MachineProcess, MachineProtocol, Site
 from meshlab.emulate.talos.node_apply import NodeApplyController, NodeSpec
 from meshlab.emulate.talos.node_facts import build_node_facts, to_host_path
 from meshlab.live.talos import pki
 from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.live.talos.pki import CertificateAndKey
 from meshlab.model.components import Networks
-
-if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import MachineProtocol, Site
 
 SHUTDOWN_GRACE_S = 5.0
 """The pods' grace period during a graceful machine shutdown (30 s in Talos)."""

@@ -3,29 +3,23 @@
 Workers have no CA keys. They get their Talos API certificate from trustd, a service on control-plane nodes.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import ssl
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from meshlab.emulate.etcd.member import TlsFiles
 from meshlab.emulate.kubernetes.server.credentials import build_kubeconfig
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.talos.environment import CertificateDefect
+from meshlab.emulate.talos.environment import CertificateDefect, MachineProtocol
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
+from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.talos.fingerprint import fingerprint
 from meshlab.live.talos.pki import CertificateAndKey
 from meshlab.live.talos.secrets_bundle import encode
-
-if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import MachineProtocol
-    from meshlab.live.talos.config_view import ConfigView
 
 MAINTENANCE_NAME = "maintenance-service.talos.dev"
 YEAR = timedelta(days=365)

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.incident.collect.collectors.interface import LiveSources
 from meshlab.incident.collect.observe.connections import create_api_probe_client, load_talosconfig
+from meshlab.live.aws.session import AwsSession
 from meshlab.live.omni.accounts import find_account
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, Topology
@@ -91,7 +92,6 @@ def open_live_sources(
                 return client.read(path)
 
         def create_aws_session() -> AwsSession:
-            from meshlab.live.aws.session import AwsSession
 
             resource = AwsSession.for_target(short_timeout_target)
             cleanup.callback(resource.close)

@@ -3,19 +3,15 @@
 The evidence itself shows which identifiers are aliases of one machine. They are merged in a union-find structure.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from meshlab.base.parsing.coercion import as_mappings
 from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.model import Topology
 from meshlab.model.profiles import CHAIN_BY_PROGRAM, CHAINS
-
-if TYPE_CHECKING:
-    from meshlab.model import Topology
 
 _IP_ADDRESS_PATTERN = re.compile(r"\d{1,3}(?:\.\d{1,3}){3}|(?=[0-9a-f:]*:[0-9a-f:]*:)[0-9a-f:]{3,39}")
 _HOST_PATTERN = re.compile(r"(?:\w+://)?\[?([^\]/,\s]+?)\]?(?::\d+)?(?:/.*)?$")

@@ -1,14 +1,12 @@
 """Ingest saved logs: parse them, store the records, resolve machine names and align the clocks."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.base.errors import Problem
 from meshlab.base.parsing.archives.walker import StreamedFile
@@ -41,10 +39,7 @@ from meshlab.incident.store.store import (
     make_entry_columns,
     read_batches,
 )
-from meshlab.model import InputError
-
-if TYPE_CHECKING:
-    from meshlab.model import Topology
+from meshlab.model import InputError, Topology
 
 _MAX_PROBLEMS = 20
 Progress = Callable[[str], None]

@@ -17,6 +17,7 @@ from weakref import WeakKeyDictionary
 from meshlab.base.errors import LiveError
 from meshlab.base.messages.call_log import log_call
 from meshlab.base.single_flight import SingleFlightCache
+from meshlab.base.version import __version__
 from meshlab.live import permission
 from meshlab.live.aws.credentials import DUMMY_CREDENTIALS, AwsCredentials
 from meshlab.live.aws.errors import AwsError, ErrorKind, classify
@@ -206,8 +207,6 @@ class AwsSession:
 
     def _create_client(self, name: str, retry: bool) -> Any:
         from botocore.config import Config
-
-        from meshlab.base.version import __version__
 
         config_options: dict[str, Any] = {
             "retries": {"mode": "standard", "total_max_attempts": self._attempts if retry else 1},

@@ -1,16 +1,10 @@
 """Find who last changed each resource from Omni's audit log. Requires the Admin or Auditor role."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
 
-from meshlab.live.omni.client import OmniError
-
-if TYPE_CHECKING:
-    from meshlab.live.omni.client import OmniClient
+from meshlab.live.omni.client import OmniClient, OmniError
 
 LOOKBACK = timedelta(days=30)
 _WRITE_EVENT_TYPES = frozenset(("create", "update", "update_with_conflicts", "teardown", "destroy"))

@@ -4,6 +4,8 @@ import re
 from dataclasses import dataclass
 from functools import cache
 
+from meshlab.model.data_files import data_file
+
 GIB = 2.0**30
 _MIB = 2.0**20
 _SIZED_NAME_PATTERNS = (
@@ -31,7 +33,6 @@ class InstanceType:
 @cache
 def _load_catalogue() -> dict[str, InstanceType]:
     from meshlab.base.parsing.table import read_table
-    from meshlab.model.data_files import data_file
 
     return {
         row["name"].lower(): InstanceType(

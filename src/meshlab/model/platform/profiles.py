@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from functools import cache, lru_cache
 from typing import Any, Literal, NamedTuple
 
+from meshlab.base.parsing import parse_yaml, read_text, strip_positions
 from meshlab.base.units import parse_with_unit
 from meshlab.model.components import Controller, Workload
 from meshlab.model.constraints import Labels, VolumeType, matches_selector
@@ -105,7 +106,6 @@ def _list_image_paths(image: str) -> tuple[str, ...]:
 @cache
 def load_bundled_profiles() -> Mapping[str, PlatformProfile]:
     """Return the bundled profiles by name, in the order in which they are tried."""
-    from meshlab.base.parsing import parse_yaml, read_text, strip_positions
 
     path = data_file("platform.yaml")
     entries = strip_positions(parse_yaml(read_text(path), str(path)))["profiles"]

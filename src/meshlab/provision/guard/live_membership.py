@@ -4,18 +4,20 @@ The sources are the Talos API, etcd's member list and Vault's autopilot. A voter
 is up but it does not participate in Raft, for example because it is sealed. It is unread if it gave no answer.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.importers.snapshot import Outcome, Record
 from meshlab.live.errors import NoRouteError
+from meshlab.live.kubernetes import KubernetesError
+from meshlab.live.kubernetes_snapshot import list_kind
+from meshlab.live.talos.errors import TalosError
 from meshlab.live.target import Target
+from meshlab.live.vault import Autopilot, VaultError
 from meshlab.model import RaftGroup, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import RaftMembers, VoterPlacement, list_guarded_groups
@@ -30,9 +32,6 @@ from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.calls import get_peer_hosts
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import READ_AUTOPILOT_PERMISSIONS, allow_port_forward
-
-if TYPE_CHECKING:
-    from meshlab.live.vault import Autopilot
 
 CACHE_TTL_S = 1.0
 """Steps that are checked at about the same time share one reading."""
@@ -127,7 +126,6 @@ class MembershipObserver:
 
         A node with a stalled disk may answer local queries, but cannot list alarms, which go through Raft.
         """
-        from meshlab.live.talos.errors import TalosError
 
         address = self._topology.machine(name).address
         serves = None
@@ -180,8 +178,6 @@ class MembershipObserver:
 
     def _list_vault_pods(self) -> list[Record] | None:
         """List Vault's pods, with retries so that one lost response cannot hide a sealed pod."""
-        from meshlab.live.kubernetes import KubernetesError
-        from meshlab.live.kubernetes_snapshot import list_kind
 
         denied = "the quorum guard was denied access to Vault"
         try:
@@ -221,8 +217,6 @@ class MembershipObserver:
         If it returns an internal error, as an OpenBao standby does during seal migration, use `healthy`: the
         leader's view of it.
         """
-        from meshlab.live.kubernetes import KubernetesError
-        from meshlab.live.vault import VaultError
 
         try:
             with self._connections.vault(pod) as client:
@@ -235,8 +229,6 @@ class MembershipObserver:
 
     def _read_autopilot(self, pods: Iterable[str]) -> Autopilot | None:
         """Return the autopilot state, or None if no pod can be queried with a token."""
-        from meshlab.live.kubernetes import KubernetesError
-        from meshlab.live.vault import VaultError
 
         clients = self._connections.target.clients
         has_bound_client = clients is not None and clients.vault is not None

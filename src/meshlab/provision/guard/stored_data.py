@@ -3,21 +3,17 @@
 Sources: longhorn-manager ``k8s/pkg/apis/longhorn/v1beta2/replica.go``; Rook ``pkg/operator/ceph/cluster``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.base.parsing.coercion import dig
+from meshlab.live.kubernetes import KubernetesApi, KubernetesError
 from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.profiles import CHAINS
 from meshlab.provision.plan.data_loss import CHAIN_DATA
 from meshlab.provision.systems.chains.running import DeployedChains, fetch_chains
 from meshlab.provision.systems.kubernetes.calls import is_condition_true
-
-if TYPE_CHECKING:
-    from meshlab.live.kubernetes import KubernetesApi
 
 Object = Mapping[str, Any]
 RAW_DEVICE = "/dev"
@@ -69,7 +65,6 @@ class StoredData:
 
 def read_stored_data(api: KubernetesApi) -> StoredData:
     """List the data of all nodes. Raises `KubernetesError` if any part cannot be read."""
-    from meshlab.live.kubernetes import KubernetesError
 
     nodes = {node["metadata"]["name"]: node for node in api.list("v1", "Node")}
     volumes = api.list("v1", "PersistentVolume")

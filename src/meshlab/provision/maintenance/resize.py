@@ -7,6 +7,7 @@ Each machine gets a "turn": a sequence of steps that follows the previous machin
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from meshlab.live.aws.compute import get_architecture, list_instance_store_sizes
 from meshlab.model import Machine, State
 from meshlab.provision.maintenance.rejoin_waits import (
     add_drain_step,
@@ -147,7 +148,6 @@ def _add_turn(
 
 def _check_change(builder: PlanBuilder, observed: ObservedState, machine: Machine, current: str) -> list[str]:
     """Return what a machine loses when it stops. Raise `CannotPlan` if its type cannot be changed in place."""
-    from meshlab.live.aws.compute import get_architecture, list_instance_store_sizes
 
     aws = observed.context.connections.aws
     with translate_aws_errors(f"reading the instance types of {machine.name}"):

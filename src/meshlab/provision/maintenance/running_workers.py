@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from meshlab.base.parsing.coercion import dig
 from meshlab.model import Machine, MeshlabError, Topology
 from meshlab.model.scheduling.nodes import CONTROL_PLANE
+from meshlab.model.spec import load
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.state.records import COMPLETION_KINDS
 from meshlab.provision.state.workspace import Workspace
@@ -107,7 +108,6 @@ def find_applied_machine(member: Member, observed: ObservedState) -> Machine | N
 
 
 def _iter_applied_specs(member: Member, observed: ObservedState) -> Iterator[Topology]:
-    from meshlab.model.spec import load
 
     workspace = Workspace.locate(observed.context.target, observed.topology.name)
     for run in reversed(observed.journal.runs()):

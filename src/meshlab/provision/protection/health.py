@@ -1,18 +1,14 @@
 """Evaluate the health checks of the platform profiles, such as Longhorn's and Ceph's, on a live cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.importers.snapshot import Snapshot
+from meshlab.live.kubernetes import KubernetesApi, KubernetesError
 from meshlab.model import Topology
 from meshlab.model.platform.health_checks import ExpressionError, HealthCheck
 from meshlab.provision.protection.rule import Objection
 from meshlab.provision.systems.permissions import get_resource_name
-
-if TYPE_CHECKING:
-    from meshlab.live.kubernetes import KubernetesApi
 
 
 def list_health_checks(topology: Topology) -> list[tuple[str, HealthCheck]]:
@@ -53,7 +49,6 @@ def run_health_checks(
 
 def _list_objects(api: KubernetesApi, check: HealthCheck) -> list[dict[str, Any]] | None:
     """Return the selected objects; None if the cluster does not serve their kind."""
-    from meshlab.live.kubernetes import KubernetesError
 
     try:
         items = api.list(check.api_version, check.kind, check.namespace or None, labels=check.selector)

@@ -4,6 +4,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from meshlab.importers.snapshot.kinds import WORKLOAD_KINDS
+from meshlab.live.kubernetes_snapshot import read_kubernetes
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology, Workload
 from meshlab.provision.drain_preview import iter_batches
@@ -30,7 +31,6 @@ def read_running_chains(builder: PlanBuilder, context: OperationContext) -> list
 
 def with_running_pods(plan: Plan, topology: Topology, target: Target) -> Plan:
     """Return the plan with the cluster's workloads for its preview; unchanged if a part of them cannot be read."""
-    from meshlab.live.kubernetes_snapshot import read_kubernetes
     from meshlab.provision.protection.applications import RunningApplications
     from meshlab.provision.systems.session import open_context
 

@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
 
+from meshlab.live.aws.errors import AwsError
 from meshlab.live.target import Target
 from meshlab.model import LiveError, Topology
 from meshlab.provision.plan.plan import Plan
@@ -132,7 +133,6 @@ class AwsLeaseBackend:
 
     @contextmanager
     def _translate_denials(self) -> Iterator[None]:
-        from meshlab.live.aws.errors import AwsError
         from meshlab.live.aws.parameters import ForeignParameterError
 
         try:

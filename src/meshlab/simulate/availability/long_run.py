@@ -1,27 +1,23 @@
 """The requests to each chain over a year of random failures."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.base.messages.sanitize import join_truncated
+from meshlab.model import Topology
 from meshlab.model.resolved_design import resolve
+from meshlab.simulate.availability import ServiceAvailability
 from meshlab.simulate.availability.chains.year import ChainYear
 from meshlab.simulate.availability.exact.services import availability, sample_downtime
 from meshlab.simulate.availability.trees.rates import SAMPLES, SEED, draw_uncertain_rates
 from meshlab.simulate.paths.hops import format_failed_share
 from meshlab.simulate.paths.state import SettledState
 from meshlab.simulate.requests.model import ChainRequests, Demand, list_modelled_services
-
-if TYPE_CHECKING:
-    import numpy as np
-    from numpy.typing import NDArray
-
-    from meshlab.model import Topology
-    from meshlab.simulate.availability import ServiceAvailability
 
 
 @dataclass(frozen=True)

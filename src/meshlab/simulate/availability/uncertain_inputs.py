@@ -4,13 +4,12 @@ A draw is one Monte Carlo sample of every input. An input has the same draws in 
 compared draw by draw. The ranges of repair times and request limits are estimates.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.model import Machine, Topology
 from meshlab.simulate.availability.chains.year import ChainYear, FailedShares
@@ -22,9 +21,6 @@ from meshlab.simulate.availability.trees.rates import draw_uncertain_rates
 from meshlab.simulate.paths.state import SettledState
 from meshlab.simulate.requests.model import Demand
 from meshlab.simulate.streams import RandomStreams
-
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
 
 type Draws = NDArray[np.float64]
 

@@ -3,6 +3,8 @@
 from dataclasses import dataclass, replace
 from itertools import product
 
+import numpy as np
+
 from meshlab.model import Estimate, RaftGroup, Topology
 from meshlab.simulate.latency.timers import recommend_timers, timers, worst_round_trip
 
@@ -73,7 +75,6 @@ def _is_plausible(heartbeat: float, election: float, round_trip_s: float) -> boo
 
 def _simulate_choice(topology: Topology, group: RaftGroup, samples: int, seed: int) -> Choice:
     """Return the choice of the group's own timeouts."""
-    import numpy as np
     from numpy.typing import NDArray
 
     from meshlab.simulate.raft_groups.failovers import sample_failovers

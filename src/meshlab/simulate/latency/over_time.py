@@ -10,6 +10,8 @@ from itertools import groupby
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
+import numpy as np
+
 from meshlab.simulate.latency.questions import Request, trace_request
 from meshlab.simulate.latency.requests import REQUESTS
 from meshlab.simulate.paths.hops import compute_percentiles
@@ -207,7 +209,6 @@ def _pool_replicates(histories: Sequence[Sequence[_Change]], horizon_s: float) -
 
 
 def _summarize_pool(pool: Sequence[_Requests], horizon_s: float) -> LatencyPeriod:
-    import numpy as np
 
     seconds = np.concatenate([requests.seconds for requests in pool])
     p50_s, p95_s, p99_s = (quantile.value for quantile in compute_percentiles(seconds))

@@ -1,20 +1,14 @@
 """The hops of each built-in kind of request."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
 
-from meshlab.model import MeshlabError, RaftGroup, Service, Topology
+from meshlab.model import Machine, MeshlabError, RaftGroup, Service, Topology
 from meshlab.model.health.serving import kubernetes_api
 from meshlab.simulate.paths.notes import describe_unknown_cores
+from meshlab.simulate.paths.routing import Selection
 from meshlab.simulate.paths.trace import RequestTrace
 from meshlab.simulate.requests.model import list_modelled_services
 from meshlab.simulate.requests.tracing import trace_chains
-
-if TYPE_CHECKING:
-    from meshlab.model import Machine
-    from meshlab.simulate.paths.routing import Selection
 
 _MIN_CONTROL_PLANE_CORES = 2
 """What Talos requires. It is assumed for a voter whose size is unknown."""

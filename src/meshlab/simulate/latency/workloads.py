@@ -10,6 +10,8 @@ from dataclasses import replace
 from functools import cache
 from typing import TYPE_CHECKING, NamedTuple
 
+import numpy as np
+
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model import Component, Machine, RaftGroup, Service, Topology, Workload
 from meshlab.model.dependencies.edges import list_dependency_notes
@@ -204,7 +206,6 @@ def _prefer_primary(
     trace: RequestTrace, service: Component, replicas: list[Replica]
 ) -> NDArray[np.intp] | None:
     """Return every sample's first choice if a service has a primary or a stated leader, or else None."""
-    import numpy as np
 
     if not isinstance(service, Workload):
         return None

@@ -5,14 +5,11 @@ physical network, and an epoch is a period in which it does not change. The over
 is a value over time, and a flow is the track of whether one direction of a tunnel carries packets.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import combinations, pairwise
-from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, Service
 from meshlab.model.health.serving import (
@@ -23,6 +20,7 @@ from meshlab.model.health.serving import (
 )
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, IntervalBuilder, Timeline
+from meshlab.model.topology import Topology
 from meshlab.simulate.layers.clients import REQUEST_TYPES, get_client_intervals
 from meshlab.simulate.layers.control_plane import build_contact_track
 from meshlab.simulate.layers.faults import ClusterInstant, FaultTracks
@@ -30,9 +28,6 @@ from meshlab.simulate.layers.overlay import OverlayHistory, Tunnel
 from meshlab.simulate.layers.underlay import Underlay
 from meshlab.simulate.scenario.kinds.interface import KUBELET, Process, format_process_name
 from meshlab.simulate.tracks import Track, collect_change_times
-
-if TYPE_CHECKING:
-    from meshlab.model.topology import Topology
 
 
 @dataclass(frozen=True)

@@ -3,15 +3,12 @@
 Each parameter is a named distribution with a unit and a source. This module also reads such tables from CSV.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from functools import cache, cached_property, lru_cache
 from pathlib import Path
 from types import MappingProxyType
-from typing import TYPE_CHECKING
 
 from meshlab.base.distribution import Distribution
 from meshlab.base.errors import MeshlabError, Problem
@@ -19,12 +16,10 @@ from meshlab.base.parsing import JSON_LIMITS, cells, decode_text, read_bytes
 from meshlab.base.parsing.table import TableRow, decode_table, parse_table, raise_problems
 from meshlab.base.units import UNITS
 from meshlab.model.data_files import read_bundled_csv
+from meshlab.model.inputs import ParameterValues
+from meshlab.model.topology import Topology
 from meshlab.simulate.parameters.calibration_file import Calibration
 from meshlab.simulate.parameters.parameter import Parameter, parse_distribution
-
-if TYPE_CHECKING:
-    from meshlab.model.inputs import ParameterValues
-    from meshlab.model.topology import Topology
 
 
 @dataclass(frozen=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from bisect import bisect_right
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -69,7 +70,6 @@ class Replication:
 
         `arrivals` has the times at which the entries are proposed, ascending. There are no more of them than batches.
         """
-        from bisect import bisect_right
 
         import numpy as np
 

@@ -4,23 +4,19 @@
 computes. `SimulatedState`, in its own module, answers from one instant of a simulation.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from meshlab.base.method_cache import cache_calls
+from meshlab.model import Topology
 from meshlab.model.components import Component, RaftGroup, Service, Workload
+from meshlab.model.dependencies.paths import PodPaths
 from meshlab.model.health.serving import api_available, can_lead, node_ready, services_available
 from meshlab.model.network.reachability import network_classes
 from meshlab.simulate.paths.all_pairs import find_relay_routes
 from meshlab.simulate.run.steady_state import PermanentFailures, Stopped
-
-if TYPE_CHECKING:
-    from meshlab.model import Topology
-    from meshlab.model.dependencies.paths import PodPaths
 
 
 class Replica(NamedTuple):

@@ -10,23 +10,18 @@ says what happens to one try of an origin: the share `quick` fails at once, and 
 is the state of one queue.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from meshlab.model.chains.load import FULL
 from meshlab.simulate.requests.attempts import Attempt, make_attempt
-from meshlab.simulate.requests.queues import Backlog, advance_queue, settle_queue
+from meshlab.simulate.requests.queues import Backlog, Server, advance_queue, settle_queue
 from meshlab.simulate.requests.readiness import Readiness, exclude_unready
-
-if TYPE_CHECKING:
-    from meshlab.simulate.requests.queues import Server
-    from meshlab.simulate.requests.routes import Routing
+from meshlab.simulate.requests.routes import Routing
 
 _MAX_ITERATIONS = 200
 

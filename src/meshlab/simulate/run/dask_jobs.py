@@ -7,6 +7,7 @@ from typing import Any
 
 from meshlab.base.environment.extras import require_modules
 from meshlab.base.errors import InputError
+from meshlab.base.version import __version__
 
 _CONNECT_TIMEOUT_S = 10.0
 _JOBS_PER_THREAD = 4
@@ -56,7 +57,6 @@ def _connect(address: str) -> Any:
 
 def _check_workers(client: Any, address: str) -> list[int]:
     """Verify that the workers run this meshlab version, and return their thread counts."""
-    from meshlab.base.version import __version__
 
     try:
         client.wait_for_workers(1, timeout=_CONNECT_TIMEOUT_S)
@@ -83,7 +83,6 @@ def _check_workers(client: Any, address: str) -> list[int]:
 
 
 def _get_worker_version() -> str:
-    from meshlab.base.version import __version__
 
     return __version__
 

@@ -1,16 +1,16 @@
 """Statistics of drains and rolling operations over the replicates (random runs) of a simulation."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass
 from itertools import groupby
 from statistics import mode
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.units import humanize_duration
+from meshlab.model.timeline import Timeline
+from meshlab.model.topology import Topology
 from meshlab.simulate.layers.maintenance.operations import MIN_REPORTED_WAIT_S
 from meshlab.simulate.layers.maintenance.records import (
     Block,
@@ -19,10 +19,6 @@ from meshlab.simulate.layers.maintenance.records import (
     NodeMaintenance,
     NodeOutcome,
 )
-
-if TYPE_CHECKING:
-    from meshlab.model.timeline import Timeline
-    from meshlab.model.topology import Topology
 
 BlockOutcome = Literal["cleared", "gave-up", "still-blocked"]
 _OUTCOMES_WORST_FIRST = ("still-blocked", "gave-up", "cleared")

@@ -3,13 +3,10 @@
 The layers exchange tracks, which are values over time.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from meshlab.model.components import LoadBalancer
 from meshlab.model.health.serving import find_datastore
 from meshlab.model.timeline import Interval, Timeline
+from meshlab.model.topology import Topology
 from meshlab.simulate.layers import objectives
 from meshlab.simulate.layers.clients import outages_to_series, simulate_clients
 from meshlab.simulate.layers.control_plane import (
@@ -27,15 +24,12 @@ from meshlab.simulate.layers.pods import PodSimulation
 from meshlab.simulate.layers.seals import simulate_vault_pods
 from meshlab.simulate.layers.underlay import Underlay
 from meshlab.simulate.layers.workloads import simulate_blockchain_nodes
+from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.run.parts import ChainLayers, LayerResults, build_part_intervals
 from meshlab.simulate.scenario.kinds.interface import KUBELET, Process
 from meshlab.simulate.scenario.scenario import Scenario
 from meshlab.simulate.streams import RandomStreams
 from meshlab.simulate.tracks import Track, subtract_track
-
-if TYPE_CHECKING:
-    from meshlab.model.topology import Topology
-    from meshlab.simulate.parameters import Parameters
 
 
 def simulate_layers(

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import sys
+import threading
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
@@ -188,7 +190,6 @@ def _map_on_processes(jobs: Iterable[ReplicateJob], workers: int) -> Iterator[li
     foreground process group, but only this process handles it and then stops the workers. They are spawned with
     SIGINT blocked, since an interrupt during startup would print a traceback.
     """
-    from collections import deque
     from concurrent.futures import Future, ProcessPoolExecutor
     from multiprocessing import get_context
 
@@ -219,7 +220,6 @@ def _defer_interrupts() -> Iterator[None]:
     signal, and Python then runs the handler in the main thread. The handler is therefore deferred as well.
     """
     import signal
-    import threading
 
     if threading.current_thread() is not threading.main_thread():
         yield

@@ -5,23 +5,17 @@ failing. The load of the rows proposes a day, and the tables of that day and the
 needed only if they do not: for `max-latency`, a timeout, or an uplink that several chains share.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable
 from functools import cache, lru_cache
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from meshlab.model.chains.load import FULL
-from meshlab.model.resolved_design import count_days_until
-from meshlab.simulate.verdict.row import Status
+from meshlab.model.resolved_design import ResolvedDesign, count_days_until
+from meshlab.simulate.verdict.finding import Finding
+from meshlab.simulate.verdict.losses import Level
+from meshlab.simulate.verdict.row import LossRow, Status
 from meshlab.simulate.verdict.table import LossTable, get_loss_table
-
-if TYPE_CHECKING:
-    from meshlab.model.resolved_design import ResolvedDesign
-    from meshlab.simulate.verdict.finding import Finding
-    from meshlab.simulate.verdict.losses import Level
-    from meshlab.simulate.verdict.row import LossRow
 
 _RECENT_ANSWERS = 64
 

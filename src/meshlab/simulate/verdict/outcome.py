@@ -4,31 +4,26 @@ A chain has the state of its row in the table of losses. Every other service has
 `simulate.run.steady_state`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, lru_cache
-from typing import TYPE_CHECKING
 
 from meshlab.model.dependencies.edges import has_inferred_needs, without_inferred_needs
 from meshlab.model.dependencies.operator_access import describe_lost_access
+from meshlab.model.resolved_design import ResolvedDesign
 from meshlab.model.states import State
 from meshlab.simulate.run.steady_state import (
+    Stopped,
+    WorkloadState,
     compute_service_and_workload_states,
     describe_worker_outage,
     find_unknown_services,
 )
 from meshlab.simulate.verdict.headlines import describe_effect
 from meshlab.simulate.verdict.losses import list_failed_components
-from meshlab.simulate.verdict.row import Problem, Status
+from meshlab.simulate.verdict.row import LossRow, Problem, Status
 from meshlab.simulate.verdict.table import get_loss_table
-
-if TYPE_CHECKING:
-    from meshlab.model.resolved_design import ResolvedDesign
-    from meshlab.simulate.run.steady_state import Stopped, WorkloadState
-    from meshlab.simulate.verdict.row import LossRow
 
 _RECENT_OUTCOMES = 16
 

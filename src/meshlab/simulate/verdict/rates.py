@@ -1,17 +1,12 @@
 """How many requests a Service can take: with nothing down, and while it keeps N+1."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
-from typing import TYPE_CHECKING
 
+from meshlab.model.resolved_design import ResolvedDesign
 from meshlab.simulate.requests.model import ChainRequests, Demand
 from meshlab.simulate.verdict.losses import Level
 from meshlab.simulate.verdict.row import LossRow, Status
 from meshlab.simulate.verdict.table import get_loss_table
-
-if TYPE_CHECKING:
-    from meshlab.model.resolved_design import ResolvedDesign
 
 _RATE_STEPS = 256
 """A rate that a timeout or `max-latency` limits is found to this fraction of the highest within `max-load`."""

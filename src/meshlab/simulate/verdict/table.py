@@ -4,26 +4,21 @@ N+1 has one meaning, which `LossTable.judge` gives: a chain survives the loss of
 asks for. A loss that takes every replica is never exempt, so a further replica cannot make a verdict worse.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import cached_property, lru_cache
-from typing import TYPE_CHECKING
 
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.base.method_cache import cache_calls
+from meshlab.model import Topology
 from meshlab.model.chains.load import accepts_no_spare
+from meshlab.model.platform.chain_service import ChainService
 from meshlab.model.resolved_design import ResolvedDesign, resolve
 from meshlab.simulate.paths.state import SettledState
 from meshlab.simulate.requests.model import ChainRequests, Demand, list_modelled_services
+from meshlab.simulate.run.steady_state import Stopped
 from meshlab.simulate.verdict.finding import Finding, combine_statuses
 from meshlab.simulate.verdict.losses import NO_LOSS, Level, Loss, group_losses, list_failed_components
 from meshlab.simulate.verdict.row import LossRow, Status
-
-if TYPE_CHECKING:
-    from meshlab.model import Topology
-    from meshlab.model.platform.chain_service import ChainService
-    from meshlab.simulate.run.steady_state import Stopped
 
 _RECENT_TABLES = 32
 

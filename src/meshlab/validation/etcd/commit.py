@@ -12,6 +12,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import numpy as np
+
 from meshlab.model import Distribution, Link, Machine, RaftGroup, Site, Topology
 from meshlab.model.components import Disk
 from meshlab.simulate.latency.requests import write_to_etcd
@@ -91,7 +93,6 @@ def simulate_commit_latency(
     The model takes a request rate. A put competes with those of the other clients, so by Little's law that rate is
     their number divided by the mean latency. The modelled latency is used for this, never the measured one.
     """
-    import numpy as np
 
     rng = np.random.default_rng(experiment.seed)
     options = RequestOptions(payload_bytes=(WritersConfig.size, 0.0), samples=count, seed=experiment.seed)
@@ -141,7 +142,6 @@ def _trace_puts(topology: Topology, options: RequestOptions) -> RequestTrace:
 
 def _fit_lognormal(samples_s: ArrayLike) -> Distribution:
     """Describe measurements as a spec would. They have a resolution of one microsecond."""
-    import numpy as np
 
     logarithms = np.log(np.maximum(samples_s, 1e-6))
     return Distribution.lognormal(math.exp(logarithms.mean()), float(logarithms.std()))
@@ -149,7 +149,6 @@ def _fit_lognormal(samples_s: ArrayLike) -> Distribution:
 
 def _subtract_quantiles(measured_s: list[float], modelled_s: NDArray[np.float64]) -> NDArray[np.float64]:
     """Return the part of each measured quantile that the model does not explain."""
-    import numpy as np
 
     probabilities = (np.arange(len(measured_s)) + 0.5) / len(measured_s)
     return np.asarray(np.maximum(0.0, np.sort(measured_s) - np.quantile(modelled_s, probabilities)))

@@ -4,17 +4,17 @@ publishes status.
 A cluster's nodes are grouped in machine sets. A Link is the resource for a machine's tunnel to Omni.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import time
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.omni.clusters.ca_rotation import CaRotationController
 from meshlab.emulate.omni.clusters.etcd_audit import EtcdAudit
 from meshlab.emulate.omni.clusters.kubernetes_upgrade import KubernetesUpgradeController
+from meshlab.emulate.omni.clusters.nodes import OmniNodeClient
 from meshlab.emulate.omni.clusters.talos_upgrade import TalosUpgradeController
 from meshlab.emulate.omni.kubernetes_proxy import KubernetesBackend
 from meshlab.emulate.omni.machine_classes import allocate
@@ -22,6 +22,7 @@ from meshlab.emulate.omni.machines import FINALIZER, MachineRegistry
 from meshlab.emulate.omni.validation import is_cluster_locked, is_machine_locked
 from meshlab.emulate.omni.versions import read_release
 from meshlab.emulate.talos.api.config_calls import list_changes_needing_reboot
+from meshlab.emulate.talos.environment import MachineProtocol
 from meshlab.emulate.talos.request import LifecycleRequest
 from meshlab.live import yaml_text
 from meshlab.live._generated import omni_specs_pb2
@@ -31,14 +32,9 @@ from meshlab.live.talos.config_schema.minors import get_nearest_minor
 from meshlab.live.talos.config_schema.validation import ConfigError
 from meshlab.live.talos.machine_config import generate_machine_config
 from meshlab.live.talos.patch import apply_patches
+from meshlab.live.talos.resources import ResourceType
 from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.live.talos.settings import ClusterSettings, NodeSettings
-
-if TYPE_CHECKING:
-    from meshlab.emulate.cosi.store import ResourceStore
-    from meshlab.emulate.omni.clusters.nodes import OmniNodeClient
-    from meshlab.emulate.talos.environment import MachineProtocol
-    from meshlab.live.talos.resources import ResourceType
 
 pb: Any = omni_specs_pb2
 

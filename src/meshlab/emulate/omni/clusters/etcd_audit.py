@@ -4,18 +4,13 @@ Based on v1.10.4 ``omni/controllers/omni/machine_set_etcd_audit.go``, which remo
 two checks a minute apart.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterable
-from typing import TYPE_CHECKING
 
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
 from meshlab.emulate.network.addresses import loopback
+from meshlab.emulate.talos.environment import MachineProtocol
 from meshlab.emulate.talos.etcd import EtcdNotRunningError
-
-if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import MachineProtocol
 
 
 class EtcdAudit:

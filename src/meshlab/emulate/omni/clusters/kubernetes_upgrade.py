@@ -4,22 +4,18 @@ Based on v1.10.4 ``omni/controllers/omni/kubernetes_upgrade_status.go`` and ``in
 The emulator does not pre-pull images. Like Omni, it leaves the kube-proxy DaemonSet unchanged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.omni.clusters.nodes import NodeOperationError, OmniNodeClient
 from meshlab.emulate.omni.validation import is_machine_locked
+from meshlab.emulate.talos.environment import MachineProtocol
 from meshlab.live import yaml_text
 from meshlab.live._generated import omni_specs_pb2
 from meshlab.live.omni import resources as types
 from meshlab.live.talos.config_schema.documents import adapt_patch
 from meshlab.live.talos.resources import STATIC_POD_STATUS
-
-if TYPE_CHECKING:
-    from meshlab.emulate.cosi.store import ResourceStore
-    from meshlab.emulate.talos.environment import MachineProtocol
 
 pb: Any = omni_specs_pb2
 OWNER = "KubernetesUpgradeStatusController"

@@ -5,13 +5,12 @@ Based on v1.10.4 ``omni/controllers/omni/talosupgrade/status.go`` (ordering), ``
 upgrade does not check Vault's health.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.omni.clusters.nodes import NodeOperationError, OmniNodeClient
 from meshlab.emulate.omni.validation import is_machine_locked
 from meshlab.emulate.processes.tasks import cancel_and_wait
@@ -20,15 +19,12 @@ from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.api.server import RpcMethod
 from meshlab.emulate.talos.api.tls import TalosCaller
 from meshlab.emulate.talos.api.upgrade import parse_schematic_id
+from meshlab.emulate.talos.environment import MachineProtocol
 from meshlab.live._generated import lifecycle_pb2, machine_pb2, omni_specs_pb2
 from meshlab.live.omni import resources as types
 from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.live.talos.extensions import get_short_names
 from meshlab.live.talos.image_factory import compute_schematic_id, format_installer
-
-if TYPE_CHECKING:
-    from meshlab.emulate.cosi.store import ResourceStore
-    from meshlab.emulate.talos.environment import MachineProtocol
 
 pb: Any = omni_specs_pb2
 lifecycle_pb: Any = lifecycle_pb2

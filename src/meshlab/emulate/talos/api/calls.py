@@ -1,12 +1,10 @@
 """Handlers for the machine, storage and time services of the Talos API."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.emulate.processes import log_file
 from meshlab.emulate.talos.api.config_calls import ConfigCalls
@@ -16,15 +14,13 @@ from meshlab.emulate.talos.api.file_calls import FileCalls
 from meshlab.emulate.talos.api.process_calls import KUBERNETES_NAMESPACE, ProcessCalls
 from meshlab.emulate.talos.api.tls import TalosCaller
 from meshlab.emulate.talos.api.upgrade import parse_installer_version, parse_schematic_id
+from meshlab.emulate.talos.environment import MachineProtocol
 from meshlab.emulate.talos.log import generate_actor_id
 from meshlab.emulate.talos.request import LifecycleRequest
 from meshlab.emulate.talos.status_resources import get_time_servers
 from meshlab.emulate.talos.volumes import ROOT_IMAGE
 from meshlab.live._generated import common_pb2, machine_pb2, storage_pb2, time_pb2
 from meshlab.live.talos.resources import VOLUME_STATUS
-
-if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import MachineProtocol
 
 pb: Any = machine_pb2
 common: Any = common_pb2

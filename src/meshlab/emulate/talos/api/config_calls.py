@@ -1,30 +1,28 @@
 """The emulated Talos API's ``machine.MachineService`` handlers for configuration, bootstrap and client credentials."""
 
-from __future__ import annotations
-
 import difflib
 import gzip
 import tarfile
 import time
 from collections.abc import AsyncIterator, Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.emulate.talos import pki as machine_pki
 from meshlab.emulate.talos.api import maintenance
 from meshlab.emulate.talos.api import roles as talos_roles
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.api.tls import TalosCaller
+from meshlab.emulate.talos.environment import MachineProtocol
 from meshlab.emulate.talos.log import generate_actor_id
 from meshlab.emulate.talos.request import LifecycleRequest
 from meshlab.live import yaml_text
 from meshlab.live._generated import common_pb2, machine_pb2
+from meshlab.live.talos import pki
 from meshlab.live.talos.apply_modes import IMMEDIATE_FEATURES, IMMEDIATE_MACHINE_KEYS
 from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.live.talos.config_schema.validation import ConfigError
 from meshlab.live.talos.config_view import ConfigView
-
-if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import MachineProtocol
+from meshlab.live.talos.secrets_bundle import encode
 
 pb: Any = machine_pb2
 common: Any = common_pb2
@@ -166,8 +164,6 @@ class ConfigCalls:
 
     async def GenerateClientConfiguration(self, request: Any, caller: TalosCaller) -> Any:
         """Issue a client certificate with the requested roles."""
-        from meshlab.live.talos import pki
-        from meshlab.live.talos.secrets_bundle import encode
 
         config = self._machine.config
         signing_ca = config.get_ca("machine.ca") if config is not None else None

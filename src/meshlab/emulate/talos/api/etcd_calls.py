@@ -1,18 +1,14 @@
 """The emulated Talos API's handlers for ``talosctl etcd``. They call the machine's real etcd member."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.api.tls import TalosCaller
+from meshlab.emulate.talos.environment import EtcdServiceProtocol, MachineProtocol
 from meshlab.emulate.talos.etcd import to_cluster_url
 from meshlab.live._generated import common_pb2, machine_pb2
-
-if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import EtcdServiceProtocol, MachineProtocol
 
 pb: Any = machine_pb2
 common: Any = common_pb2

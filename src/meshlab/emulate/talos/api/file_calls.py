@@ -1,22 +1,18 @@
 """The emulated Talos API's handlers for ``talosctl read``, ``list`` and ``mounts``."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.api.tls import TalosCaller
+from meshlab.emulate.talos.environment import MachineProtocol
 from meshlab.emulate.talos.node_facts import to_host_path
 from meshlab.emulate.talos.volumes import list_volumes
 from meshlab.live._generated import common_pb2, machine_pb2
-
-if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import MachineProtocol
 
 pb: Any = machine_pb2
 common: Any = common_pb2

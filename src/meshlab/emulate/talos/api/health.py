@@ -1,24 +1,20 @@
 """The server-side cluster health checks behind ``talosctl health``."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
 from meshlab.emulate.kubernetes.objects.selectors import get_labels
 from meshlab.emulate.kubernetes.system_manifests import CONTROL_PLANE_PODS, NAMESPACE
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.api.tls import TalosCaller
+from meshlab.emulate.talos.environment import MachineProtocol
 from meshlab.emulate.talos.etcd import EtcdNotRunningError
 from meshlab.live._generated import cluster_pb2
 from meshlab.live.kubernetes import is_ready
 from meshlab.live.talos import resources as types
-
-if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import MachineProtocol
 
 pb: Any = cluster_pb2
 POLL_S = 0.5

@@ -1,22 +1,18 @@
 """The emulated Talos API's ``machine.MachineService`` handlers for services, containers, processes and sockets."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterator
 from pathlib import Path
 from socket import SOCK_STREAM
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.emulate.network.addresses import cluster_address, loopback
 from meshlab.emulate.network.ports import RESERVATION_PORT
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.api.tls import TalosCaller
+from meshlab.emulate.talos.environment import MachineProcess, MachineProtocol
 from meshlab.live._generated import machine_pb2
-
-if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import MachineProcess, MachineProtocol
 
 pb: Any = machine_pb2
 

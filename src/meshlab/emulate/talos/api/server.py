@@ -4,13 +4,11 @@ The handlers are in :mod:`meshlab.emulate.talos.api.calls` and its sibling modul
 method, takes the request and the caller, and raises `TalosRpcError` on failure.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.processes.tasks import cancel_and_wait
@@ -20,13 +18,11 @@ from meshlab.emulate.talos.api import roles as talos_roles
 from meshlab.emulate.talos.api.errors import TalosRpcError, call_with_fault, from_exception
 from meshlab.emulate.talos.api.services import SERVICE_HANDLERS
 from meshlab.emulate.talos.api.tls import TalosCaller, TlsTerminator
+from meshlab.emulate.talos.environment import MachineProtocol
 from meshlab.live import rpc
 from meshlab.live.talos.channel import TALOS_PORT
 from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.live.talos.pki import CertificateAndKey
-
-if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import MachineProtocol
 
 FAN_OUT_PACKAGES = ("machine.MachineService", "cluster.", "inspect.", "storage.", "time.")
 """Prefixes of the services whose calls can go to several nodes at once."""

@@ -3,18 +3,14 @@
 This is the COSI (Common Operating System Interface) State service, which ``talosctl get`` calls.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.emulate.cosi.store import matches, pb, watch_events
 from meshlab.emulate.talos.api import roles as talos_roles
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.api.tls import TalosCaller
-
-if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import MachineProtocol
+from meshlab.emulate.talos.environment import MachineProtocol
 
 
 class StateCalls:

@@ -1,20 +1,16 @@
 """The Talos 1.13 upgrade API: the client pulls an image, installs it for the next boot, then reboots."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.emulate.image_catalog import find_pull_error
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.api.tls import TalosCaller
+from meshlab.emulate.talos.environment import MachineProtocol
 from meshlab.live._generated import lifecycle_pb2
 from meshlab.live.talos.config_schema.minors import UnknownTalos, get_minor
 from meshlab.live.talos.extensions import parse_schematic_id as parse_schematic_id
-
-if TYPE_CHECKING:
-    from meshlab.emulate.talos.environment import MachineProtocol
 
 pb: Any = lifecycle_pb2
 

@@ -11,6 +11,8 @@ import reprlib
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, get_args, get_origin
 
+from pydantic import BaseModel, ValidationError
+
 from meshlab.base.errors import Problem
 from meshlab.base.messages.suggestions import suggest_names
 from meshlab.model.hints import suggest_or
@@ -63,7 +65,6 @@ class SchemaRecovery:
         return self.source_map.locate(original_path)
 
     def _run(self) -> Spec | None:
-        from pydantic import ValidationError
 
         for _ in range(_MAX_ROUNDS):
             try:
@@ -335,7 +336,6 @@ def _find_field(path: KeyPath) -> FieldInfo | None:
 
 
 def _iter_models(annotation: Any) -> Iterator[type[BaseModel]]:
-    from pydantic import BaseModel
 
     if get_origin(annotation) is None:
         if isinstance(annotation, type) and issubclass(annotation, BaseModel):

@@ -1,6 +1,7 @@
 """Apply the spec validation rules to a topology that was built in code."""
 
 from meshlab.model.spec.validation.violation import SpecViolation
+from meshlab.model.spec.writing.write import to_spec_dict
 from meshlab.model.topology import Topology
 
 
@@ -10,7 +11,6 @@ def find_spec_violations(topology: Topology) -> tuple[SpecViolation, ...]:
 
     from meshlab.model.spec.schemas.cluster import Spec
     from meshlab.model.spec.validation.checks import RULES
-    from meshlab.model.spec.writing.write import to_spec_dict
 
     try:
         spec = Spec.model_validate(to_spec_dict(topology))

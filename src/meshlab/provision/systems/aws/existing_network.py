@@ -8,7 +8,7 @@ from typing import Any, ClassVar
 
 from meshlab.live.aws.objects import RouteTable, Subnet
 from meshlab.live.aws.session import AwsSession
-from meshlab.live.aws.sweep import find_by
+from meshlab.live.aws.sweep import find_by, read
 from meshlab.live.checks import CheckResult
 from meshlab.model import Site, Topology, Zone
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
@@ -140,7 +140,6 @@ class ExistingResource(AwsWaitOperation):
         )
 
     def check(self, context: OperationContext) -> Probe:
-        from meshlab.live.aws.sweep import read
 
         with translate_aws_errors(self.step.title):
             if read(context.connections.aws, self.kind, self.id) is None:
@@ -178,7 +177,6 @@ def check_network(context: OperationContext, network: ExistingNetwork, *, needs_
 
     Once the cluster has instances, a network that only looks unusable does not fail, so that repairs stay possible.
     """
-    from meshlab.live.aws.sweep import find_by, read
 
     aws = context.connections.aws
     vpc = network.vpc

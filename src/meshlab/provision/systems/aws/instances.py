@@ -6,7 +6,16 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, fields, replace
 from typing import Any, ClassVar
 
-from meshlab.live.aws.compute import is_protected, run_instance, set_termination_protection, terminate
+from meshlab.live.aws.compute import (
+    change_type,
+    get_instance,
+    is_protected,
+    run_instance,
+    set_termination_protection,
+    start,
+    stop,
+    terminate,
+)
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.aws.sweep import find_by_tag, find_existing_ids
 from meshlab.live.aws.volumes import AttachedVolume, Volume, modify_volume, root_volume, select_root_volume
@@ -348,7 +357,6 @@ class Ec2Instance(AwsOperation):
             context.wait_until(check_modified, context.target.timeouts.instance_running, self.step.title)
 
     def _start_with_type(self, resource: Any, context: OperationContext, aws: AwsSession) -> None:
-        from meshlab.live.aws.compute import change_type, get_instance, start, stop
 
         def check_stopped() -> Probe:
             with translate_aws_errors(self.step.title):
@@ -468,7 +476,6 @@ class InstancesRunning(AwsWaitOperation):
     instance_steps: list[str] = setting(key="instances")
 
     def check(self, context: OperationContext) -> Probe:
-        from meshlab.live.aws.compute import get_instance
 
         addresses = {}
         with translate_aws_errors(self.step.title):

@@ -1,10 +1,8 @@
 """The operation for the launch template, which holds the settings that all instances share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.live.aws.compute import (
     ROOT_DEVICE,
@@ -19,6 +17,7 @@ from meshlab.live.aws.session import AwsSession
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.outcome import Result
 from meshlab.provision.plan.settings import setting
+from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.aws.access.keys import DISK_KEY_STEP_ID
 from meshlab.provision.systems.aws.calls import (
     CLUSTER_TAG,
@@ -33,9 +32,6 @@ from meshlab.provision.systems.aws.terraform import (
 from meshlab.provision.systems.aws.volume import VOLUME_LABELS, RootVolume
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.results import AccountResult, AwsResult
-
-if TYPE_CHECKING:
-    from meshlab.provision.plan.step import Step
 
 TEMPLATE_STEP_ID = "aws/launch-template"
 TYPE_FIELD = "instance type"

@@ -1,25 +1,20 @@
 """Connect to Omni, translate its errors, and match its machines to those of the spec."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
-from typing import TYPE_CHECKING
 
 from meshlab.live.errors import NoRouteError
 from meshlab.live.omni.client import OmniClient, OmniError
 from meshlab.live.omni.machine_labels import CLUSTER_LABEL
 from meshlab.live.omni.resources import CLUSTER_STATUS
 from meshlab.live.omni.talos_proxy import connect_through_omni
+from meshlab.live.talos.client import TalosClient
 from meshlab.live.talos.resources import Resource
 from meshlab.provision.plan import step_ids
 from meshlab.provision.plan.outcome import Reaction, StepFailed
 from meshlab.provision.systems.aws.instances import find_terminated_instances
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.results import MachineResult
-
-if TYPE_CHECKING:
-    from meshlab.live.talos.client import TalosClient
 
 BYPASS_OMNI_HINT = (
     "To change the workloads without Omni, set `kubeconfig` in the target to a file that was saved earlier with"

@@ -17,6 +17,7 @@ from meshlab.live.omni import resources as types
 from meshlab.live.omni.authors import Author, read_authors
 from meshlab.live.omni.client import OmniClient
 from meshlab.live.omni.clusters import TemplateChange
+from meshlab.live.omni.template import read
 from meshlab.live.talos.resources import Resource
 from meshlab.live.talos.setting_effects import SettingEffect
 from meshlab.model import Topology
@@ -178,7 +179,6 @@ class SyncOmniCluster(Operation):
 
     def diff_template(self, context: OperationContext, omni: OmniClient) -> list[TemplateChange]:
         """Return the differences from the template, as they will be once the shared patches are split."""
-        from meshlab.live.omni.template import read
 
         machines = self._get_uuids(context)
         # The patches must have the layout of the configs that Omni generates, which an upgrade does not change.

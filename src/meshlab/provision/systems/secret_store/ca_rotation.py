@@ -13,6 +13,7 @@ from typing import Any
 
 from meshlab.live import yaml_text
 from meshlab.live.kubeconfig import replace_credentials
+from meshlab.live.kubernetes import KubernetesError, Timeouts, connect
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
 from meshlab.live.talos.config_schema.documents import split_kubernetes_cas
@@ -245,7 +246,6 @@ class UpdateMachineCas(Operation):
         return identities
 
     def _check_api_server(self, context: OperationContext) -> Probe:
-        from meshlab.live.kubernetes import KubernetesError, Timeouts, connect
 
         bundle = context.connections.talos_secrets
         reach = context.connections.reach

@@ -4,6 +4,8 @@ import math
 from collections.abc import Callable
 from itertools import pairwise
 
+import numpy as np
+
 _STEPS = 24
 """The half of the day from the peak to the low has this many steps. The other half mirrors it."""
 _TOLERANCE = 0.02
@@ -36,7 +38,6 @@ class DailyCycle:
         The function must not fall as the level rises. It is evaluated at both ends, and on both sides of `full_level`,
         at which a queue is full and the function may jump. The gaps are halved until straight lines fit them.
         """
-        import numpy as np
 
         last = len(self.levels) - 1
         first_fitting = sum(level > full_level for level in self.levels)

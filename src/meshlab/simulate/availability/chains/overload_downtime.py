@@ -4,16 +4,14 @@ The table of losses says after which single failures that happens at the peak. T
 so a bisection of the daily cycle gives the part of the day in which it does.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING
 
 from meshlab.base.units import UNITS
 from meshlab.model import Distribution, Reliability
+from meshlab.model.resolved_design import ResolvedDesign
 from meshlab.model.states import State, classify_failed_share
 from meshlab.simulate.availability.chains.daily_cycle import DailyCycle
 from meshlab.simulate.availability.chains.single_failures import list_failure_classes
@@ -21,11 +19,8 @@ from meshlab.simulate.availability.trees.overloads import Overload, name_overloa
 from meshlab.simulate.parameters import Parameters
 from meshlab.simulate.requests.endpoints import SettledInstant
 from meshlab.simulate.requests.model import find_modelled_service
+from meshlab.simulate.verdict.row import LossRow
 from meshlab.simulate.verdict.table import get_loss_table
-
-if TYPE_CHECKING:
-    from meshlab.model.resolved_design import ResolvedDesign
-    from meshlab.simulate.verdict.row import LossRow
 
 _DAY_S = UNITS["duration"]["d"]
 _ALWAYS = Reliability(1.0, Distribution.constant(1e20))

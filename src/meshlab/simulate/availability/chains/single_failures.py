@@ -1,24 +1,20 @@
 """The failure events behind the rows of the table of losses, with their rates, for one chain's Service."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+from meshlab.model import Topology
 from meshlab.model.components import Overlay
+from meshlab.model.platform.chain_service import ChainService
 from meshlab.model.resolved_design import resolve
 from meshlab.simulate.availability.trees.client_faults import list_client_faults, list_faulty_clients
 from meshlab.simulate.availability.trees.common_causes import PROVIDER_OUTAGE, find_provider_outages
 from meshlab.simulate.availability.trees.rates import ComponentRates, collect_rates
 from meshlab.simulate.availability.trees.restarts import restart_event
+from meshlab.simulate.paths.state import SettledState
+from meshlab.simulate.verdict.losses import Loss
+from meshlab.simulate.verdict.row import LossRow
 from meshlab.simulate.verdict.table import get_loss_table
-
-if TYPE_CHECKING:
-    from meshlab.model import Topology
-    from meshlab.model.platform.chain_service import ChainService
-    from meshlab.simulate.paths.state import SettledState
-    from meshlab.simulate.verdict.losses import Loss
-    from meshlab.simulate.verdict.row import LossRow
 
 
 class FailureClass(NamedTuple):

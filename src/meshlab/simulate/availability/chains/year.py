@@ -10,25 +10,21 @@ Overlapping failures count only where they cause downtime.
 reacted to a failure, `UnnoticedInstant` before. An origin is a group of callers, and "usual" means without failures.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import cache, cached_property, partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+from meshlab.model.platform.chain_service import ChainService
 from meshlab.model.resolved_design import resolve
 from meshlab.simulate.availability.chains.daily_cycle import DailyCycle
 from meshlab.simulate.availability.chains.single_failures import FailureClass, list_failure_classes
 from meshlab.simulate.availability.trees.delays import estimate_detection_seconds
 from meshlab.simulate.parameters import Parameters
+from meshlab.simulate.paths.state import SettledState
 from meshlab.simulate.requests.endpoints import SettledInstant, UnnoticedInstant
 from meshlab.simulate.requests.model import ChainRequests, Demand, Latency
+from meshlab.simulate.requests.origins import Origin
 from meshlab.simulate.verdict.table import get_loss_table
-
-if TYPE_CHECKING:
-    from meshlab.model.platform.chain_service import ChainService
-    from meshlab.simulate.paths.state import SettledState
-    from meshlab.simulate.requests.origins import Origin
 
 
 class FailedShares(NamedTuple):

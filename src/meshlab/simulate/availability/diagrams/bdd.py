@@ -4,18 +4,14 @@ A BDD represents a Boolean function as a graph. Each node tests one variable and
 (true) edge. This module owns the arrays, and `bdd_kernels` has the compiled loops.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.base.errors import MeshlabError
-
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
 
 FALSE_EDGE = 0
 TRUE_EDGE = 1

@@ -4,22 +4,16 @@ A minimal cut set is a set of component failures that causes the top event (the 
 member. The argument `down` maps each component to its probability of being down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from heapq import heappop, heappush
-from typing import TYPE_CHECKING
 
 import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.simulate.availability.diagrams.bdd import BddManager, Diagram
 from meshlab.simulate.availability.diagrams.bdd_kernels import STATUS
 from meshlab.simulate.availability.diagrams.compiler import MAX_NODES, CompiledCircuit
-
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
-
 
 type _PartialCutSet = tuple[float, tuple[int, ...], tuple[tuple[int, int], ...]]
 """The probability so far, the chosen events, and the pending (module, node) pairs."""

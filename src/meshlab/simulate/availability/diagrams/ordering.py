@@ -3,18 +3,13 @@
 The order can change the size of the BDD by many orders of magnitude.
 """
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Callable
 from itertools import zip_longest
-from typing import TYPE_CHECKING
 
 import numpy as np
 
 from meshlab.simulate.availability.trees.circuit import Circuit
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 _MAX_FORCE_ROUNDS = 60
 _ORDERS_PER_HEURISTIC = 3

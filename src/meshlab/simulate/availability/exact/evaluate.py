@@ -4,16 +4,10 @@ diagrams (BDDs).
 Many cases are evaluated at once. `p_down` has one row per basic event and one column per case.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.simulate.availability.diagrams.compiler import CompiledCircuit
-
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
 
 _MAX_CELLS = 20_000_000  # limit on nodes x columns in memory
 _TARGET_CELLS = 50_000  # larger blocks are no faster

@@ -3,20 +3,15 @@
 `Importance` defines the measures, and the symbols q, U, U0 and U1 that the code uses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
-from typing import TYPE_CHECKING
 
 import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.simulate.availability.diagrams.compiler import CompiledCircuit
 from meshlab.simulate.availability.exact.evaluate import evaluate_gradient, evaluate_probabilities
-
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
 
 _QUADRATURE_POINTS = (6, 12, 24, 48)
 _SHAPLEY_TOLERANCE = 1e-9

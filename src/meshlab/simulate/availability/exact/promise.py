@@ -14,23 +14,19 @@ Takács, On certain sojourn time problems in the theory of stochastic processes,
 Panjer, Recursive evaluation of a family of compound distributions, ASTIN Bulletin 12, 1981.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.base.units import UNITS
 from meshlab.simulate.availability.diagrams.compiler import CompiledCircuit
 from meshlab.simulate.availability.diagrams.cut_sets import CutSets
 from meshlab.simulate.availability.exact.evaluate import evaluate_probabilities
 from meshlab.simulate.availability.trees.durations import Persistence
-
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
 
 MONTH_S = UNITS["duration"]["mo"]
 _STEPS = 200

@@ -5,16 +5,15 @@ A shape is a service's formula with its component names replaced by numbers, whi
 one solution.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model import Reliability, Topology, UnknownComponent, Workload
@@ -64,9 +63,6 @@ from meshlab.simulate.availability.trees.rates import (
     to_unavailabilities,
 )
 from meshlab.simulate.availability.trees.restarts import is_restart, list_restart_suffixes
-
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
 
 MINUTES_PER_YEAR = 525_960.0
 _SECONDS_PER_YEAR = 60 * MINUTES_PER_YEAR

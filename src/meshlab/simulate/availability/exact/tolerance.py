@@ -20,6 +20,7 @@ from meshlab.simulate.availability.trees.formula import (
     get_threshold,
     list_events,
 )
+from meshlab.simulate.run.steady_state import PermanentFailures, compute_workload_states
 
 _ALWAYS = AllOf(())
 _NEVER = AnyOf(())
@@ -52,7 +53,6 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
     >>> [tolerance(reference(), down)["etcd"] for down in ([], ["us-east-1a"], ["us-east-1"])]
     [1, 0, None]
     """
-    from meshlab.simulate.run.steady_state import PermanentFailures, compute_workload_states
 
     failed_components = {topology[name].name for name in ([down] if isinstance(down, str) else down)}
     stopped_machines = {machine.name for name in failed_components for machine in topology.machines_in(name)}

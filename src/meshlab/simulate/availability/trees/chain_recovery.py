@@ -5,15 +5,13 @@ depends only on its mean repair time, so the formulas, cut sets and outage count
 The rules are those of `simulate.layers.chains`, for a failure that does not interrupt another recovery.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import lru_cache
-from typing import TYPE_CHECKING
 
 import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.base.units import UNITS
 from meshlab.model import Component, Distribution, Machine, MachineGroup, Reliability, Topology, Workload
@@ -24,9 +22,6 @@ from meshlab.model.network.internet import get_internet_routes
 from meshlab.simulate.availability.trees.client_faults import collect_client_faults, list_client_faults
 from meshlab.simulate.parameters.overrides import get_distribution
 from meshlab.simulate.run.steady_state import PermanentFailures
-
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
 
 _INTEGRATION_POINTS = 2**16
 """With a fixed seed. The relative error of a mean recovery time is about 1 %."""

@@ -5,17 +5,13 @@ repair time R and delay d, that holds for the share E[min(R, d)] / E[R] of X's d
 other component. "X failover delay" is the same for the promotion of a database replica.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+from meshlab.model import Distribution, Topology, Workload
+from meshlab.model.platform.platform import ServingGroup
 from meshlab.model.platform.pod_replacement import find_failover_blocker
 from meshlab.simulate.parameters import Parameters
-
-if TYPE_CHECKING:
-    from meshlab.model import Distribution, Topology, Workload
-    from meshlab.model.platform.platform import ServingGroup
 
 _QUANTILES = 200
 

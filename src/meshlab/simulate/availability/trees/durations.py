@@ -1,23 +1,16 @@
 """How long the basic events of a fault tree last, as the share of their downtime that still has some time to go."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING
 
 import numpy as np
+from numpy.typing import NDArray
 
-from meshlab.model import Distribution
+from meshlab.model import Distribution, Reliability, Topology
 from meshlab.simulate.availability.trees.chain_recovery import ReplicaOutage, collect_outages
 from meshlab.simulate.availability.trees.common_causes import collect_common_causes
 from meshlab.simulate.availability.trees.delays import collect_delays
 from meshlab.simulate.availability.trees.restarts import count_consecutive_restarts, iter_restarts
-
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
-
-    from meshlab.model import Reliability, Topology
 
 Persistence = Callable[["NDArray[np.float64]"], "NDArray[np.float64]"]
 """Returns the probability that an event in progress lasts for each of some numbers of seconds more."""

@@ -7,15 +7,11 @@
 `meshlab.simulate.availability.chains.overload_downtime` finds them. They also cover a timeout that no answer meets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+from meshlab.model import Reliability
 from meshlab.simulate.availability.trees.formula import Formula, Works, all_of, any_of
-
-if TYPE_CHECKING:
-    from meshlab.model import Reliability
 
 _LABEL = "overload"
 

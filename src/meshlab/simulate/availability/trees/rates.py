@@ -1,26 +1,21 @@
 """Convert failure and repair rates to steady-state and point unavailability, and sample their uncertainty."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from statistics import NormalDist
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
+from meshlab.model import Reliability, Topology
 from meshlab.simulate.availability.trees.chain_recovery import extend_repairs
 from meshlab.simulate.availability.trees.client_faults import collect_client_faults
 from meshlab.simulate.availability.trees.common_causes import collect_common_causes, find_common_cause
 from meshlab.simulate.availability.trees.delays import delay_shares
 from meshlab.simulate.availability.trees.restarts import collect_restarts
-
-if TYPE_CHECKING:
-    from numpy.typing import NDArray
-
-    from meshlab.model import Reliability, Topology
 
 SAMPLES = 2000
 SEED = 0

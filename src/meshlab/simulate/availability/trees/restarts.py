@@ -4,17 +4,11 @@
 The replicas of a Service restart one at a time, so a formula never lets two of these events add up to an outage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
-from meshlab.model import Reliability
+from meshlab.model import Reliability, Topology, Workload
 from meshlab.simulate.availability.trees.chain_recovery import ReplicaOutage, build_restart, extend_stop
 from meshlab.simulate.availability.trees.formula import Formula, Works, all_of, any_of, at_least
-
-if TYPE_CHECKING:
-    from meshlab.model import Topology, Workload
 
 _LABEL = "planned restart"
 

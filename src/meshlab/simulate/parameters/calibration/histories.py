@@ -4,29 +4,24 @@ A history is one `RecordedTimeline`: the states of components over time, either 
 recorded while a plan was executed.
 """
 
-from __future__ import annotations
-
 import datetime
 import itertools
 import math
 import statistics
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from meshlab.base.distribution import Distribution
 from meshlab.base.errors import InputError
 from meshlab.model.components import Component, Machine
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, Timeline
+from meshlab.model.topology import Topology
 from meshlab.simulate.parameters.calibration.durations import DurationPrior, MeasuredDuration, fit_durations
 from meshlab.simulate.parameters.calibration.rates import RatePrior
 from meshlab.simulate.parameters.calibration_file import FitEvidence, ParameterFit, UnfittedParameter
 from meshlab.simulate.parameters.parameter import Parameter
 from meshlab.simulate.parameters.table import Parameters
-
-if TYPE_CHECKING:
-    from meshlab.model.topology import Topology
 
 
 @dataclass(frozen=True)

@@ -1,20 +1,15 @@
 """Fit the duration of each kind of plan step to past provisioning runs."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from meshlab.base.distribution import Distribution
 from meshlab.base.errors import InputError
 from meshlab.simulate.parameters.calibration.durations import DurationPrior, MeasuredDuration, fit_durations
 from meshlab.simulate.parameters.calibration_file import FitEvidence, ParameterFit
 from meshlab.simulate.parameters.parameter import Parameter
-
-if TYPE_CHECKING:
-    from meshlab.simulate.parameters.table import Parameters
+from meshlab.simulate.parameters.table import Parameters
 
 
 @dataclass(frozen=True)
