@@ -210,6 +210,7 @@ def test_quorum_label_shows_remaining_voters() -> None:
         (State.NOT_BUILT, "vault: 0 of 3, needs 2"),
         (State.SEALED, "vault: sealed"),
         (State.DOWN, "vault: down"),
+        (State.DEGRADED, "vault: quorum 2 of 3"),
         (None, "vault: quorum 2 of 3"),
     ],
 )

@@ -18,9 +18,9 @@ from meshlab.api.result import SHOWN, Result, as_warnings, build_frame, finish_p
 from meshlab.base.units import humanize_duration
 from meshlab.incident.edits.statement import parse_clock_time
 from meshlab.incident.impact.service import Impact
-from meshlab.incident.report.compared_requests import describe_failed_shares, list_failed_shares
 from meshlab.incident.report.comparison import LABELS
 from meshlab.incident.report.episode.replay import NO_USERS_NOTE, CauseSimulation
+from meshlab.incident.report.failed_shares import describe_failed_shares, list_failed_shares
 from meshlab.incident.report.runs import count_unserved
 from meshlab.model import InputError, Topology
 from meshlab.model.topology import UnknownComponent

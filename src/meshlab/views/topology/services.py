@@ -83,6 +83,8 @@ def _count_available(canvas: Canvas, group: RaftGroup) -> int | None:
         return None
     running = [voter for voter in group.voters if canvas.states[voter].serving]
     connected = count_connected(canvas.topology, canvas.states, running)
+    if state is State.DEGRADED and connected == len(group.voters):
+        return None
     has_majority = state.serving or state is State.NO_LEADER
     return connected if has_majority == (connected >= group.quorum) else None
 
