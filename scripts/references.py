@@ -28,7 +28,7 @@ from pydantic.fields import FieldInfo
 import meshlab
 import meshlab.api
 from meshlab.api.incidents.drill import Drill
-from meshlab.api.live.machine import BoundMachine
+from meshlab.api.live.binding import BoundMachine
 from meshlab.commands.cli import app
 from meshlab.model import Distribution
 from meshlab.model.spec.schemas.base import SpecModel

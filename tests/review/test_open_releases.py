@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 
 import meshlab
 from fakes.chain_objects import deploy, plan_chains
-from meshlab.api.analysis.promise import MonthlyAvailability
+from meshlab.api.analysis.availability import MonthlyAvailability
 from meshlab.commands.cli import app
 from meshlab.live.target import Target
 from meshlab.model.image_names import is_open_release

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from meshlab.api.result import build_frame
+from meshlab.api.result import Columns, tabulate_items
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -15,32 +15,18 @@ if TYPE_CHECKING:
 
 def tabulate_chains(chains: Sequence[ChainSummary]) -> pd.DataFrame:
     """Return the frame that `Chains.to_frame` describes."""
-    rows = (
-        (
-            row.workload.name,
-            row.replicas,
-            row.load_after_loss,
-            row.limit and row.limit.date,
-            row.downtime_min_per_year,
-            row.usd_per_month,
-            row.limit_name,
-            row.usd_per_million_requests,
-            None if row.survives is None else str(row.survives),
-        )
-        for row in chains
-    )
-    columns = {
-        "workload": str,
-        "replicas": int,
-        "load_after_loss": float,
-        "runs_out": "datetime64[s]",
-        "downtime_min_per_year": float,
-        "usd_per_month": float,
-        "limited_by": str,
-        "usd_per_million_requests": float,
-        "survives": str,
+    columns: Columns = {
+        "workload": (str, lambda row: row.workload.name),
+        "replicas": (int, lambda row: row.replicas),
+        "load_after_loss": (float, lambda row: row.load_after_loss),
+        "runs_out": ("datetime64[s]", lambda row: row.limit and row.limit.date),
+        "downtime_min_per_year": (float, lambda row: row.downtime_min_per_year),
+        "usd_per_month": (float, lambda row: row.usd_per_month),
+        "limited_by": (str, lambda row: row.limit_name),
+        "usd_per_million_requests": (float, lambda row: row.usd_per_million_requests),
+        "survives": (str, lambda row: None if row.survives is None else str(row.survives)),
     }
-    frame = build_frame(rows, columns)
+    frame = tabulate_items(chains, columns)
     if not all(row.is_main for row in chains):
         frame["service"] = [row.service for row in chains]
     if any(row.upgraded_downtime_min_per_year is not None for row in chains):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 from datetime import date
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
@@ -30,6 +30,7 @@ from meshlab.api.comparison_table import (
 from meshlab.api.orders import build_order_frame
 from meshlab.api.promise_text import describe_causes, format_miss, get_miss_probability, list_promise_notes
 from meshlab.api.result import (
+    Columns,
     Result,
     build_frame,
     build_text_frame,
@@ -39,6 +40,7 @@ from meshlab.api.result import (
     mark_warnings,
     merge_caveats,
     reword_note,
+    tabulate_items,
 )
 from meshlab.base.messages.warning_note import WarningNote
 from meshlab.base.reporting.html import Cell, html_table, keep_dates_whole
@@ -222,32 +224,21 @@ class DesignComparison(Result):
         If a design buys servers in place of those that another rents, it has ``usd_once`` and ``payback_months``,
         against the first such design. The payback is infinite if buying never pays.
         """
-        requests = list_request_types(self._designs)
-        rows = []
-        for design in self._designs:
-            rows.append(
-                (
-                    design.label,
-                    len(design.topology.machines),
-                    design.headroom.first_limit.status,
-                    design.headroom.first_limit.date,
-                    _get_downtime(design),
-                    *map(design.control_plane_p99_ms.get, requests),
-                    design.usd_per_month,
-                    not design.cost.missing,
-                )
-            )
-        columns = {
-            "design": str,
-            "machines": int,
-            "n_plus_one": str,
-            "n_plus_one_date": "datetime64[s]",
-            "downtime_min_per_year": float,
-            **{f"{request.replace('-', '_')}_p99_ms": float for request in requests},
-            "usd_per_month": float,
-            "fully_priced": bool,
+        latencies: Columns = {
+            f"{request.replace('-', '_')}_p99_ms": (float, partial(_get_p99_ms, request))
+            for request in list_request_types(self._designs)
         }
-        frame = build_frame(rows, columns)
+        columns: Columns = {
+            "design": (str, lambda design: design.label),
+            "machines": (int, lambda design: len(design.topology.machines)),
+            "n_plus_one": (str, lambda design: design.headroom.first_limit.status),
+            "n_plus_one_date": ("datetime64[s]", lambda design: design.headroom.first_limit.date),
+            "downtime_min_per_year": (float, _get_downtime),
+            **latencies,
+            "usd_per_month": (float, lambda design: design.usd_per_month),
+            "fully_priced": (bool, lambda design: not design.cost.missing),
+        }
+        frame = tabulate_items(self._designs, columns)
         if any(design.requests for design in self._designs):
             frame["failed_request_fraction"] = [design.failed_request_fraction for design in self._designs]
             frame["chain_p99_ms"] = [design.chain_p99_ms for design in self._designs]
@@ -391,6 +382,10 @@ class DesignComparison(Result):
             rows.append((Cell(quantity.heading), *cells))
         headings = [span(self._conditions.horizon_s), *(design.label for design in self._designs)]
         return keep_dates_whole(html_table("meshlab-comparison", "", headings, rows))
+
+
+def _get_p99_ms(request: str, design: EvaluatedDesign) -> float | None:
+    return design.control_plane_p99_ms.get(request)
 
 
 def _get_downtime(design: EvaluatedDesign) -> float:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import asdict
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, SupportsIndex, overload
 
-from meshlab.api.result import Table, build_frame
+from meshlab.api.result import Columns, Table, build_frame, tabulate_items
 from meshlab.base.units import UNITS
 from meshlab.model import Component, Link, Machine, Workload
 from meshlab.model.components import (
@@ -26,8 +26,7 @@ if TYPE_CHECKING:
 
     from meshlab.simulate.scenario.scenario import Scenario
 
-Columns = Mapping[str, tuple[type, Callable[[Any], object]]]
-"""The type of each column, and the function that gives its value for an item."""
+
 _GIB = 2**30
 
 
@@ -142,5 +141,4 @@ class Scenarios(_DisplayedAsTable, dict[str, "Scenario"]):
 
 
 def _tabulate(index: str, components: Iterable[Component], columns: Columns) -> pd.DataFrame:
-    rows = ((item.name, *(get_value(item) for _, get_value in columns.values())) for item in components)
-    return build_frame(rows, {index: str} | {name: column_type for name, (column_type, _) in columns.items()})
+    return tabulate_items(components, {index: (str, attrgetter("name")), **columns})

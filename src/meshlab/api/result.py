@@ -11,7 +11,7 @@ import math
 import re
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import cached_property
@@ -34,6 +34,9 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from meshlab.model.assumptions.scope import Scope
+
+Columns = Mapping[str, tuple[Any, Callable[[Any], object]]]
+"""The type of each column, and the function that gives its value for an item."""
 
 SHOWN = ""
 """What `Result._fold_rows` gives for a row that is not folded."""
@@ -194,21 +197,10 @@ class Result(ABC):
         """The further tables that a command prints with ``--verbose``, by their heading in lower case."""
         return {}
 
-    def _summary_frame(self) -> pd.DataFrame | None:
-        """The rows of `summary`, which text shows in place of a table that does not fit; None to leave out rows."""
-        return None
-
     def __repr__(self) -> str:
+        """Fill one screen with the title and the first notes, then with rows, and then with further notes."""
         rows = self._split_rows()
-        text, has_all_rows = self._render_text(rows.shown, self._displayed_frame_method, rows.counts)
-        summary = None if has_all_rows else self._summary_frame()
-        return resolve_references(text if summary is None else self._render_text(summary, "summary")[0])
-
-    def _render_text(self, frame: pd.DataFrame, method: str, folded: Sequence[str] = ()) -> tuple[str, bool]:
-        """Fill one screen with the title and the first notes, then with rows, and then with further notes.
-
-        `folded` counts the rows that `frame` leaves out. Also return whether every row of `frame` fits.
-        """
+        frame, folded = rows.shown, rows.counts
         cells = _drop_empty_columns(_format_frame(frame.head(_MAX_REPR_ROWS)))
         paragraphs = self._list_paragraphs()
         title = shorten(self.title, _MAX_TITLE_LENGTH)
@@ -227,7 +219,7 @@ class Result(ABC):
             lines = [title, *notes[:above], *table, *notes[above:note_count]]
             pointers = []
             if len(frame) or folded:
-                pointers.append(describe_frame(method, len(frame) - row_count, folded))
+                pointers.append(describe_frame(self._displayed_frame_method, len(frame) - row_count, folded))
             if note_count < len(all_notes):
                 pointers.append(f"{_count_notes(len(all_notes) - note_count, note_count)} in .notes")
             if pointers:
@@ -240,7 +232,7 @@ class Result(ABC):
             row_count -= 1
         while note_count < len(notes) and fits_repr(render(row_count, note_count + 1)):
             note_count += 1
-        return render(row_count, note_count), row_count == len(frame)
+        return resolve_references(render(row_count, note_count))
 
     def _repr_html_(self) -> str:
         from meshlab.base.reporting.html import keep_dates_whole, render_message
@@ -375,6 +367,12 @@ def build_frame(rows: Iterable[Sequence[object]], columns: Mapping[str, Any], in
 
     names = list(columns)
     return pd.DataFrame(list(rows), columns=names).astype(dict(columns)).set_index(names[:index])
+
+
+def tabulate_items(items: Iterable[object], columns: Columns, index: int = 1) -> pd.DataFrame:
+    """Build a frame with one row per item. The first `index` columns are the index."""
+    rows = ([get_value(item) for _, get_value in columns.values()] for item in items)
+    return build_frame(rows, {name: dtype for name, (dtype, _) in columns.items()}, index)
 
 
 def build_text_frame(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> pd.DataFrame:

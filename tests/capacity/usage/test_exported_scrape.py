@@ -7,7 +7,7 @@ import time
 import pytest
 from prometheus_servers import real_prometheus, remote_write
 
-from meshlab.api.live.metrics import fetch_metrics
+from meshlab.api.live.triage import fetch_metrics
 from meshlab.api.live.usage import read_usage
 from meshlab.capacity.usage.measure import measure
 from meshlab.importers.snapshot import Snapshot

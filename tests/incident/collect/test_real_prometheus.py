@@ -17,7 +17,7 @@ from threading import Thread
 
 import pytest
 
-from meshlab.api.live.metrics import fetch_metrics
+from meshlab.api.live.triage import fetch_metrics
 from meshlab.emulate.network.ports import free_port
 from meshlab.importers.snapshot import Snapshot
 from meshlab.incident.collect.collection import CollectedEvidence, FetchOutcome, collect

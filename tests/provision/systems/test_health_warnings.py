@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from fakes.talos_site import shared_bundle
-from meshlab.api.live.status_warnings import format_ca_warnings, format_node_warnings
+from meshlab.api.live.cluster_status import format_ca_warnings, format_node_warnings
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.provision.systems.talos.calls import VersionReply, explain_unreachable
 from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport

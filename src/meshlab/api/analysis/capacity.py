@@ -21,6 +21,7 @@ from meshlab.api.analysis import capacity_tables as tables
 from meshlab.api.design import Design, get_topology_fields
 from meshlab.api.orders import build_order_frame, fold_orders, format_order_frame
 from meshlab.api.result import (
+    Columns,
     Result,
     as_warnings,
     build_frame,
@@ -29,6 +30,7 @@ from meshlab.api.result import (
     mark_scope_notes,
     mark_warnings,
     reword_note,
+    tabulate_items,
 )
 from meshlab.capacity.explore.pod_limits import list_due_limits
 from meshlab.capacity.explore.sizing import size_pools
@@ -364,26 +366,19 @@ class Capacity(Result):
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per growing resource, soonest first. ``used`` and ``limit`` are in ``unit``."""
-        rows = []
-        for runout in self._runouts:
-            forecast = runout.resource
-            labels = (forecast.subject, forecast.resource, forecast.unit)
-            days_left = (runout.p10, runout.p50, runout.p90)
-            rows.append(
-                (
-                    *labels,
-                    forecast.used.mid,
-                    forecast.limit,
-                    *days_left,
-                    forecast.within_horizon,
-                    forecast.rests_on,
-                )
-            )
-        numbers = ("used", "limit", "runs_out_p10_days", "runs_out_p50_days", "runs_out_p90_days")
-        numeric_columns = dict.fromkeys((*numbers, "probability_within_horizon"), float)
-        return build_frame(
-            rows, {"component": str, "resource": str, "unit": str, **numeric_columns, "growth_basis": str}, 2
-        )
+        columns: Columns = {
+            "component": (str, lambda runout: runout.resource.subject),
+            "resource": (str, lambda runout: runout.resource.resource),
+            "unit": (str, lambda runout: runout.resource.unit),
+            "used": (float, lambda runout: runout.resource.used.mid),
+            "limit": (float, lambda runout: runout.resource.limit),
+            "runs_out_p10_days": (float, lambda runout: runout.p10),
+            "runs_out_p50_days": (float, lambda runout: runout.p50),
+            "runs_out_p90_days": (float, lambda runout: runout.p90),
+            "probability_within_horizon": (float, lambda runout: runout.resource.within_horizon),
+            "growth_basis": (str, lambda runout: runout.resource.rests_on),
+        }
+        return tabulate_items(self._runouts, columns, 2)
 
     def runouts(self) -> pd.DataFrame:
         """Return the rows of `to_frame` that may run out within 20 years."""
@@ -447,19 +442,15 @@ class Capacity(Result):
 
     def machines(self) -> pd.DataFrame:
         """Return today's need against each machine's resources. Memory and storage are in bytes."""
-        rows = (
-            (
-                fit.machine,
-                fit.resource,
-                fit.used,
-                fit.available,
-                None if fit.fits and fit.unknown else fit.fits,
-                fit.reason or fit.unknown,
-            )
-            for fit in self._fits
-        )
-        columns = {"needed": float, "available": float, "fits": "boolean", "detail": str}
-        return build_frame(rows, {"machine": str, "resource": str, **columns}, 2)
+        columns: Columns = {
+            "machine": (str, lambda fit: fit.machine),
+            "resource": (str, lambda fit: fit.resource),
+            "needed": (float, lambda fit: fit.used),
+            "available": (float, lambda fit: fit.available),
+            "fits": ("boolean", lambda fit: None if fit.fits and fit.unknown else fit.fits),
+            "detail": (str, lambda fit: fit.reason or fit.unknown),
+        }
+        return tabulate_items(self._fits, columns, 2)
 
     @cached_property
     def _recoveries(self) -> Sequence[Recovery]:

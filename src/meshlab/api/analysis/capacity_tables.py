@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import date
 from typing import TYPE_CHECKING, Any
 
-from meshlab.api.result import SHOWN, build_frame, build_text_frame
+from meshlab.api.result import SHOWN, Columns, build_frame, build_text_frame, tabulate_items
 from meshlab.base.units import humanize_bytes, humanize_duration
 from meshlab.capacity.provenance import describe, split_source
 from meshlab.capacity.usage.readings import format_rate
@@ -34,27 +34,16 @@ def fold_runouts(frame: pd.DataFrame) -> list[str]:
 
 def build_pool_frame(headroom: Headroom, advice: Mapping[str, str]) -> pd.DataFrame:
     """Return the frame of `Capacity.pools`. `advice` has the fix of each pool."""
-    rows = (
-        (
-            pool.name,
-            len(pool.machines),
-            pool.status,
-            pool.date,
-            pool.resource,
-            pool.limited_by,
-            advice.get(pool.name, ""),
-        )
-        for pool in headroom.pools
-    )
-    columns = {
-        "nodes": int,
-        "status": str,
-        "date": "datetime64[s]",
-        "resource": str,
-        "limited_by": str,
-        "fix": str,
+    columns: Columns = {
+        "pool": (str, lambda pool: pool.name),
+        "nodes": (int, lambda pool: len(pool.machines)),
+        "status": (str, lambda pool: pool.status),
+        "date": ("datetime64[s]", lambda pool: pool.date),
+        "resource": (str, lambda pool: pool.resource),
+        "limited_by": (str, lambda pool: pool.limited_by),
+        "fix": (str, lambda pool: advice.get(pool.name, "")),
     }
-    return build_frame(rows, {"pool": str, **columns})
+    return tabulate_items(headroom.pools, columns)
 
 
 def build_loss_frame(losses: Iterable[Loss]) -> pd.DataFrame:

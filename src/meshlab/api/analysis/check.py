@@ -16,7 +16,6 @@ from itertools import chain, zip_longest
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
-from meshlab.api.analysis.patched_nodes import with_patched_nodes
 from meshlab.api.result import SHOWN, Result, as_warnings, build_frame
 from meshlab.base.messages.sanitize import format_count, join_truncated
 from meshlab.base.reporting.markdown import escape_around_code
@@ -31,9 +30,13 @@ from meshlab.capacity.progress import Progress
 from meshlab.capacity.regressions import Answer, answer_questions, describe_downtime_change
 from meshlab.capacity.report.formatting import span
 from meshlab.capacity.service_changes import describe_service_changes, list_downtime_changes
-from meshlab.model import Topology
+from meshlab.importers.configs.document import Document
+from meshlab.importers.configs.talos.documents import TalosSettings
+from meshlab.importers.configs.talos.nodes import build_scheduling_fields
+from meshlab.model import InputError, Topology
 from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.resolved_design import resolve
+from meshlab.model.spec.patch_reading import read_patch
 from meshlab.model.spec.talos_options import resolve_talos_options
 from meshlab.model.tables.loading import load_prices
 from meshlab.provision.edit_limits import describe_partial_edits
@@ -470,3 +473,22 @@ def _escape(text: str) -> str:
     # The word joiner keeps GitHub from notifying a user whose name follows an @. Inside a word, as in the
     # option `--resync tron@worker-3`, an @ notifies nobody.
     return re.sub("(?<![A-Za-z0-9])@", "@\N{WORD JOINER}", escape_around_code(text))
+
+
+def with_patched_nodes(topology: Topology) -> Topology:
+    """Return the design with the pod limits, reserved resources, labels and taints that its patches set."""
+    for machine in topology.machines:
+        try:
+            patches = [
+                read_patch(entry, topology.origin, machine.name, number)
+                for number, entry in enumerate(resolve_talos_options(topology, machine).patches, 1)
+            ]
+        except InputError:  # The planner refuses this patch, and says why.
+            continue
+        documents = [Document(item, patch.file) for patch in patches for item in patch.originals]
+        fields = build_scheduling_fields(TalosSettings(role=machine.role).with_documents(documents))
+        if fields:
+            fields["labels"] = tuple((dict(machine.labels) | dict(fields.get("labels", ()))).items())
+            fields["taints"] = tuple(dict.fromkeys((*machine.taints, *fields.get("taints", ()))))
+            topology = topology.with_component(replace(machine, **fields))
+    return topology

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from meshlab.api import arguments
 from meshlab.api.result import (
     SHOWN,
+    Columns,
     DisplayRows,
     Result,
     as_warnings,
@@ -19,6 +20,7 @@ from meshlab.api.result import (
     format_name_list,
     mark_scope_notes,
     reword_note,
+    tabulate_items,
 )
 from meshlab.base.errors import LiveError
 from meshlab.base.messages.sanitize import format_count
@@ -245,19 +247,15 @@ class Cost(Result):
             return build_frame(
                 shares, {self._by: str, "usd_per_month": float, "volumes_usd_per_month": float}
             )
-        rows = []
-        for item in self._items:
-            prices = (item.monthly.mid, item.monthly.low, item.monthly.high)
-            rows.append(
-                (
-                    formatting.cost_item(item.item),
-                    item.count,
-                    item.unit,
-                    *(None if item.missing else p for p in prices),
-                )
-            )
-        numeric_columns = dict.fromkeys(("usd_per_month", "p05_usd_per_month", "p95_usd_per_month"), float)
-        frame = build_frame(rows, {"item": str, "quantity": float, "unit": str, **numeric_columns})
+        columns: Columns = {
+            "item": (str, lambda item: formatting.cost_item(item.item)),
+            "quantity": (float, lambda item: item.count),
+            "unit": (str, lambda item: item.unit),
+            "usd_per_month": (float, lambda item: None if item.missing else item.monthly.mid),
+            "p05_usd_per_month": (float, lambda item: None if item.missing else item.monthly.low),
+            "p95_usd_per_month": (float, lambda item: None if item.missing else item.monthly.high),
+        }
+        frame = tabulate_items(self._items, columns)
         return self._add_invoices(frame) if self._invoices else frame
 
     def _add_invoices(self, frame: pd.DataFrame) -> pd.DataFrame:

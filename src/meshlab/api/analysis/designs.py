@@ -17,16 +17,17 @@ from meshlab.api import arguments
 from meshlab.api.orders import build_order_frame, fold_orders, format_order_frame
 from meshlab.api.result import (
     SHOWN,
+    Columns,
     Result,
     Table,
     as_warnings,
-    build_frame,
     finish_plot,
     format_cell,
     format_name_list,
     mark_warnings,
     merge_caveats,
     reword_note,
+    tabulate_items,
 )
 from meshlab.capacity.explore.pool_totals import PoolTotals, compute_pool_totals
 from meshlab.capacity.explore.sizing import size_pools
@@ -87,27 +88,23 @@ class WorkerSizing(Table):
         self.date = sizing.headroom.first_limit.date
         self.pools = sizing.pools
         self.fixed = sizing.fix.apply(cluster) if sizing.fix else None
-        rows = [
-            (
-                option.description,
-                option.monthly,
-                option.cores,
-                option.memory / 2**30,
-                option.monthly is not None and bool(option.unpriced),
-            )
-            for option in sizing.options
-        ]
-        columns = {
-            "change": str,
-            **dict.fromkeys(("usd_per_month", "added_cores", "added_memory_gib"), float),
-            "price_is_lower_bound": bool,
+        columns: Columns = {
+            "change": (str, lambda option: option.description),
+            "usd_per_month": (float, lambda option: option.monthly),
+            "added_cores": (float, lambda option: option.cores),
+            "added_memory_gib": (float, lambda option: option.memory / 2**30),
+            "price_is_lower_bound": (
+                bool,
+                lambda option: option.monthly is not None and bool(option.unpriced),
+            ),
         }
+
         title, notes = summarize_purchases(sizing, self._schedule)
         notes = mark_warnings(notes, self._schedule.warnings)
         notes += mark_warnings(sizing.headroom.caveats, sizing.headroom.warnings)
         notes += as_warnings(describe_unused_inputs(cluster))
         sentences = [reword_note(note, f"{note}.") for note in notes]
-        super().__init__(". ".join(title), build_frame(rows, columns), sentences)
+        super().__init__(". ".join(title), tabulate_items(sizing.options, columns), sentences)
 
     def schedule(self) -> pd.DataFrame:
         """Return each order with its dates, the whole monthly bill afterwards, and the price of its hardware.

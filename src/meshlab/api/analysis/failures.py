@@ -11,7 +11,15 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Names
-from meshlab.api.result import Result, as_warnings, build_frame, build_text_frame, finish_plot
+from meshlab.api.result import (
+    Columns,
+    Result,
+    as_warnings,
+    build_frame,
+    build_text_frame,
+    finish_plot,
+    tabulate_items,
+)
 from meshlab.model import InputError, State, Topology
 from meshlab.model.chains.load import describe_unknown_loads
 from meshlab.model.dependencies.edges import list_dependency_notes
@@ -180,23 +188,20 @@ class SteadyState(Result):
         >>> meshlab.reference().fail("worker-1").workloads().loc["solana", "cause"]
         'local-volume'
         """
-        rows = (
-            (
-                workload.name,
-                "unknown" if workload.name in self.unknown else str(workload.state),
-                workload.replicas,
-                len(workload.nodes),
-                workload.moved,
-                workload.interrupted,
-                workload.cause,
-                workload.detail,
-            )
-            for workload in self._outcome.workloads.values()
-        )
-        counts = dict.fromkeys(("replicas", "ready", "rescheduled"), int)
-        frame = build_frame(
-            rows, {"workload": str, "state": str, **counts, "interrupted": bool, "cause": str, "detail": str}
-        )
+        columns: Columns = {
+            "workload": (str, lambda workload: workload.name),
+            "state": (
+                str,
+                lambda workload: "unknown" if workload.name in self.unknown else str(workload.state),
+            ),
+            "replicas": (int, lambda workload: workload.replicas),
+            "ready": (int, lambda workload: len(workload.nodes)),
+            "rescheduled": (int, lambda workload: workload.moved),
+            "interrupted": (bool, lambda workload: workload.interrupted),
+            "cause": (str, lambda workload: workload.cause),
+            "detail": (str, lambda workload: workload.detail),
+        }
+        frame = tabulate_items(self._outcome.workloads.values(), columns)
         loads = [self._get_load(name) for name in frame.index]
         if not all(map(math.isnan, loads)):
             frame["load"] = loads

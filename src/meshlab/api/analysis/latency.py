@@ -17,12 +17,14 @@ from meshlab.api.analysis.failures import SteadyState, resolve_failure_targets
 from meshlab.api.arguments import Duration, Names
 from meshlab.api.result import (
     SHOWN,
+    Columns,
     Result,
     as_warnings,
     build_frame,
     build_text_frame,
     finish_plot,
     format_name_list,
+    tabulate_items,
 )
 from meshlab.base import units
 from meshlab.capacity.assumptions import describe_assumed_fields
@@ -537,15 +539,13 @@ class ScenarioLatency(Result):
 
 
 def _tabulate_periods(periods: Sequence[LatencyPeriod]) -> pd.DataFrame:
-    rows = (
-        (
-            period.start_s,
-            period.end_s,
-            *(1000 * seconds for seconds in (period.p50_s, period.p95_s, period.p99_s)),
-            period.failing,
-            period.cause,
-        )
-        for period in periods
-    )
-    numeric_columns = ("start_s", "end_s", "p50_ms", "p95_ms", "p99_ms", "failed_fraction")
-    return build_frame(rows, {**dict.fromkeys(numeric_columns, float), "cause": str})
+    columns: Columns = {
+        "start_s": (float, lambda period: period.start_s),
+        "end_s": (float, lambda period: period.end_s),
+        "p50_ms": (float, lambda period: 1000 * period.p50_s),
+        "p95_ms": (float, lambda period: 1000 * period.p95_s),
+        "p99_ms": (float, lambda period: 1000 * period.p99_s),
+        "failed_fraction": (float, lambda period: period.failing),
+        "cause": (str, lambda period: period.cause),
+    }
+    return tabulate_items(periods, columns)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.api.result import (
     SHOWN,
+    Columns,
     DisplayRows,
     Result,
     build_frame,
@@ -21,6 +22,7 @@ from meshlab.api.result import (
     fits_repr,
     render_fold,
     render_table,
+    tabulate_items,
 )
 from meshlab.base.messages.sanitize import format_count
 from meshlab.model import Topology
@@ -135,23 +137,17 @@ class Review(Result):
 
     @staticmethod
     def _tabulate(findings: Sequence[Finding]) -> pd.DataFrame:
-        rows = (
-            (
-                finding.rule,
-                finding.severity,
-                finding.message,
-                finding.fix,
-                finding.why,
-                finding.evidence,
-                ", ".join(finding.components),
-                len(finding.components),
-            )
-            for finding in findings
-        )
-        text_columns = dict.fromkeys(
-            ("rule", "severity", "message", "fix", "why", "evidence", "components"), str
-        )
-        return build_frame(rows, {**text_columns, "component_count": int})
+        columns: Columns = {
+            "rule": (str, lambda finding: finding.rule),
+            "severity": (str, lambda finding: finding.severity),
+            "message": (str, lambda finding: finding.message),
+            "fix": (str, lambda finding: finding.fix),
+            "why": (str, lambda finding: finding.why),
+            "evidence": (str, lambda finding: finding.evidence),
+            "components": (str, lambda finding: ", ".join(finding.components)),
+            "component_count": (int, lambda finding: len(finding.components)),
+        }
+        return tabulate_items(findings, columns)
 
     def to_dict(self) -> dict[str, Any]:
         """Return the document of ``meshlab review --json``."""

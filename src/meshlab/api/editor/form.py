@@ -9,8 +9,7 @@ from functools import partial
 
 import ipywidgets as widgets
 
-from meshlab.api.editor.additions import NEW_KINDS, list_new_fields
-from meshlab.api.editor.fields import Field, list_editable_components, list_fields
+from meshlab.api.editor.fields import NEW_KINDS, Field, list_editable_components, list_fields, list_new_fields
 from meshlab.base.messages.sanitize import join_names
 from meshlab.model import Component, InputError, Machine, MeshlabError, Topology
 from meshlab.views.panels.components.panel import render_caveat

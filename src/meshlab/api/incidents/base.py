@@ -7,6 +7,7 @@ Each method that states, corrects or finishes it returns an edited copy and chan
 
 from __future__ import annotations
 
+import re
 import shutil
 import weakref
 from abc import abstractmethod
@@ -23,18 +24,19 @@ import pandas as pd
 
 from meshlab.api.arguments import check_integer
 from meshlab.api.incidents import frames
-from meshlab.api.incidents.events import find_event, parse_event_time
 from meshlab.api.incidents.inputs import PathArgument
 from meshlab.api.incidents.logs import LogTable
 from meshlab.api.result import Result, Table
 from meshlab.incident import record
 from meshlab.incident.clocks.zones import get_tzinfo
+from meshlab.incident.detect.formatting import format_time_of_day, shorten_text
 from meshlab.incident.edits.applying import apply_edits
 from meshlab.incident.edits.editing import EpisodeEditor
 from meshlab.incident.edits.model import MAX_TEXT_LENGTH, Edits, EpisodeEdits, clean_text
 from meshlab.incident.edits.statement import (
     get_midpoint,
     merge_statement,
+    parse_clock_time,
     parse_fault,
     parse_period,
     read_statement,
@@ -44,6 +46,7 @@ from meshlab.incident.episodes.scope import seconds
 from meshlab.incident.impact.assessment import assess_impact
 from meshlab.incident.loading import open_incident, save_incident
 from meshlab.incident.record import get_applied_zones
+from meshlab.incident.report.facts import WRITTEN, Milestone
 from meshlab.incident.report.from_logs.user_impact import apply_stated_impact
 from meshlab.incident.report.timeline import IncidentTimeline, build_timeline
 from meshlab.incident.store.chats import select_notes
@@ -58,6 +61,9 @@ if TYPE_CHECKING:
     from meshlab.incident.report.episode.replay import CauseSimulation, NotSimulated
 
 EvidenceArgument = str | Iterable[str] | pd.DataFrame
+_TIME_PATTERN = re.compile(
+    r"(?P<date>\d{4}-\d\d-\d\d[T ])?(?P<hour>\d\d?)(?P<rest>:\d\d(?P<seconds>:\d\d(?:\.\d+)?)?(?:Z|[+-][\d:]{2,5})?)"
+)
 
 
 class AnalysedIncident(Result):
@@ -549,3 +555,39 @@ def _list_references(evidence: EvidenceArgument) -> list[str]:
         return [f"{file}:{line}" for file, line in zip(evidence["file"], evidence["line"], strict=True)]
     is_collection = isinstance(evidence, Iterable) and not isinstance(evidence, str)
     return list(map(str, evidence)) if is_collection else [str(evidence)]
+
+
+def parse_event_time(time: str | datetime, edits: EpisodeEdits) -> float:
+    """Return a Unix time. A time of day gets the date nearest to the stated period, or else to the episode's start."""
+    near = get_midpoint(edits if edits.is_stated else replace(edits, end=None))
+    return parse_clock_time(time, near, "time", edits.timezone).timestamp()
+
+
+def find_event(
+    timeline: Sequence[Milestone], event: int | str | datetime, text: str, edits: EpisodeEdits
+) -> Milestone:
+    """Return the one entry with a number, time or text. Of several matches, the operator's own is meant."""
+    numbers = []
+    for number, entry in enumerate(timeline, 1):
+        is_named = number == event if isinstance(event, int) else _matches(entry, event, edits)
+        if is_named and text.casefold() in entry.text.casefold():
+            numbers.append(number)
+    numbers = [number for number in numbers if timeline[number - 1].label == WRITTEN] or numbers
+    if len(numbers) == 1:
+        return timeline[numbers[0] - 1]
+    choices = [
+        f"{number} ({format_time_of_day(entry.time)} {shorten_text(entry.text, 60)})"
+        for number, entry in enumerate(timeline, 1)
+        if not numbers or number in numbers
+    ]
+    hint = f"give the number of one, such as {', '.join(choices[:4])}" if choices else "the timeline is empty"
+    raise InputError.single("event", f"matches {len(numbers) or 'no'} entries of the timeline", hint)
+
+
+def _matches(entry: Milestone, event: str | datetime, edits: EpisodeEdits) -> bool:
+    """Return whether an entry contains a text, or lies within the minute or the second that a time names."""
+    match = _TIME_PATTERN.fullmatch(event.strip()) if isinstance(event, str) else None
+    if isinstance(event, str) and match is None:
+        return bool(event.strip()) and event.casefold() in f"{entry.label}: {entry.text}".casefold()
+    precision_s = 60 if match and not match["seconds"] else 1
+    return 0 <= entry.time - int(parse_event_time(event, edits)) < precision_s

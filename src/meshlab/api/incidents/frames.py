@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
+from meshlab.api.result import Columns
 from meshlab.incident.report.actions import Action
 from meshlab.incident.report.facts import Milestone
 from meshlab.incident.report.from_logs.changes import get_trigger, list_changes
@@ -53,31 +54,17 @@ def tabulate_findings(summary: Summary) -> pd.DataFrame:
 
 def tabulate_state(summary: Summary) -> pd.DataFrame:
     """Return one row per check of the state at capture, failing ones first."""
-    checks = sorted(summary.capture.checks, key=lambda check: check.healthy is not False)
-    rows = [
-        (
-            check.kind,
-            check.name,
-            check.node,
-            check.healthy,
-            check.status,
-            ", ".join(check.proof),
-            _parse_time(check.since),
-            check.namespace,
-        )
-        for check in checks
-    ]
-    return build_frame(
-        rows,
-        kind=TEXT_DTYPE,
-        name=TEXT_DTYPE,
-        node=TEXT_DTYPE,
-        healthy="boolean",
-        status=TEXT_DTYPE,
-        evidence=TEXT_DTYPE,
-        since=TIME_DTYPE,
-        namespace=TEXT_DTYPE,
-    )
+    columns: Columns = {
+        "kind": (TEXT_DTYPE, lambda check: check.kind),
+        "name": (TEXT_DTYPE, lambda check: check.name),
+        "node": (TEXT_DTYPE, lambda check: check.node),
+        "healthy": ("boolean", lambda check: check.healthy),
+        "status": (TEXT_DTYPE, lambda check: check.status),
+        "evidence": (TEXT_DTYPE, lambda check: ", ".join(check.proof)),
+        "since": (TIME_DTYPE, lambda check: _parse_time(check.since)),
+        "namespace": (TEXT_DTYPE, lambda check: check.namespace),
+    }
+    return _tabulate(sorted(summary.capture.checks, key=lambda check: check.healthy is not False), columns)
 
 
 def tabulate_failing(summary: Summary) -> pd.DataFrame:
@@ -128,39 +115,31 @@ def tabulate_episodes(summary: Summary) -> pd.DataFrame:
 
 def tabulate_anomalies(summary: Summary) -> pd.DataFrame:
     """Return one row per unusual message template of the selected episode."""
-    rows = [
-        (
-            _parse_time(anomaly.at),
-            anomaly.reason,
-            anomaly.count,
-            anomaly.component,
-            anomaly.template,
-            anomaly.raw,
-            ", ".join(anomaly.proof),
-        )
-        for anomaly in summary.selected.anomalies
-    ]
-    columns = dict.fromkeys(("component", "template", "text", "evidence"), TEXT_DTYPE)
-    return _number_rows(
-        build_frame(rows, time=TIME_DTYPE, reason=TEXT_DTYPE, count="int64", **columns), "rank"
-    )
+    columns: Columns = {
+        "time": (TIME_DTYPE, lambda anomaly: _parse_time(anomaly.at)),
+        "reason": (TEXT_DTYPE, lambda anomaly: anomaly.reason),
+        "count": ("int64", lambda anomaly: anomaly.count),
+        "component": (TEXT_DTYPE, lambda anomaly: anomaly.component),
+        "template": (TEXT_DTYPE, lambda anomaly: anomaly.template),
+        "text": (TEXT_DTYPE, lambda anomaly: anomaly.raw),
+        "evidence": (TEXT_DTYPE, lambda anomaly: ", ".join(anomaly.proof)),
+    }
+    return _number_rows(_tabulate(summary.selected.anomalies, columns), "rank")
 
 
 def tabulate_changes(summary: Summary) -> pd.DataFrame:
     """Return one row per change, the latest first."""
-    rows = [
-        (
-            _parse_time(change.at),
-            change.text,
-            ", ".join(change.proof),
-            *(text or None for text in (change.action, change.object, change.undo)),
-            change == get_trigger(summary),
-            change.undo_note or None,
-        )
-        for change in list_changes(summary)
-    ]
-    texts = dict.fromkeys(("description", "evidence", "action", "object", "undo"), TEXT_DTYPE)
-    return build_frame(rows, time=TIME_DTYPE, **texts, trigger=bool, undo_note=TEXT_DTYPE)
+    columns: Columns = {
+        "time": (TIME_DTYPE, lambda change: _parse_time(change.at)),
+        "description": (TEXT_DTYPE, lambda change: change.text),
+        "evidence": (TEXT_DTYPE, lambda change: ", ".join(change.proof)),
+        "action": (TEXT_DTYPE, lambda change: change.action or None),
+        "object": (TEXT_DTYPE, lambda change: change.object or None),
+        "undo": (TEXT_DTYPE, lambda change: change.undo or None),
+        "trigger": (bool, lambda change: change == get_trigger(summary)),
+        "undo_note": (TEXT_DTYPE, lambda change: change.undo_note or None),
+    }
+    return _tabulate(list_changes(summary), columns)
 
 
 def tabulate_timeline(milestones: Iterable[Milestone]) -> pd.DataFrame:
@@ -191,38 +170,25 @@ def sort_causes(summary: Summary) -> list[Cause]:
 
 def tabulate_causes(summary: Summary) -> pd.DataFrame:
     """Return one row per ranked cause."""
-    rows = [
-        (
-            cause.name,
-            cause.probability,
-            cause.kind,
-            ", ".join(cause.components),
-            _parse_time(cause.at),
-            ", ".join(dict.fromkeys(line.location for line in cause.supporting)),
-            ", ".join(cause.alike),
-            cause.role or None,
-            cause.confidence or None,
-            "; ".join(cause.confidence_evidence),
-            next((quote.text for quote in quotes(cause)), None),
-            cause.resolved,
-            cause.object,
-        )
-        for cause in sort_causes(summary)
-    ]
-    columns = {
-        "kind": TEXT_DTYPE,
-        "components": TEXT_DTYPE,
-        "time": TIME_DTYPE,
-        "evidence": TEXT_DTYPE,
-        "tied_with": TEXT_DTYPE,
-        "role": TEXT_DTYPE,
-        "confidence": TEXT_DTYPE,
-        "confidence_evidence": TEXT_DTYPE,
-        "quote": TEXT_DTYPE,
-        "resolved": "boolean",
-        "object": TEXT_DTYPE,
+    columns: Columns = {
+        "cause": (TEXT_DTYPE, lambda cause: cause.name),
+        "probability": (FLOAT_DTYPE, lambda cause: cause.probability),
+        "kind": (TEXT_DTYPE, lambda cause: cause.kind),
+        "components": (TEXT_DTYPE, lambda cause: ", ".join(cause.components)),
+        "time": (TIME_DTYPE, lambda cause: _parse_time(cause.at)),
+        "evidence": (
+            TEXT_DTYPE,
+            lambda cause: ", ".join(dict.fromkeys(line.location for line in cause.supporting)),
+        ),
+        "tied_with": (TEXT_DTYPE, lambda cause: ", ".join(cause.alike)),
+        "role": (TEXT_DTYPE, lambda cause: cause.role or None),
+        "confidence": (TEXT_DTYPE, lambda cause: cause.confidence or None),
+        "confidence_evidence": (TEXT_DTYPE, lambda cause: "; ".join(cause.confidence_evidence)),
+        "quote": (TEXT_DTYPE, lambda cause: next((quote.text for quote in quotes(cause)), None)),
+        "resolved": ("boolean", lambda cause: cause.resolved),
+        "object": (TEXT_DTYPE, lambda cause: cause.object),
     }
-    return _number_rows(build_frame(rows, cause=TEXT_DTYPE, probability=FLOAT_DTYPE, **columns), "rank")
+    return _number_rows(_tabulate(sort_causes(summary), columns), "rank")
 
 
 def tabulate_files(summary: Summary) -> pd.DataFrame:
@@ -288,6 +254,11 @@ def build_frame(rows: Sequence[Sequence[Any]], **dtypes: Any) -> pd.DataFrame:
     return pd.DataFrame(
         {name: pd.Series([row[position] for row in rows], dtype=dtype) for position, (name, dtype) in columns}
     )
+
+
+def _tabulate(items: Iterable[object], columns: Columns) -> pd.DataFrame:
+    rows = [[get_value(item) for _, get_value in columns.values()] for item in items]
+    return build_frame(rows, **{name: dtype for name, (dtype, _) in columns.items()})
 
 
 def _number_rows(frame: pd.DataFrame, name: str) -> pd.DataFrame:

@@ -7,20 +7,25 @@ user's client objects. `Cluster` delegates its live reads to it. The ``embedded`
 from __future__ import annotations
 
 import os
-from collections.abc import Collection
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, fields, replace
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 from meshlab.api.live import arguments
-from meshlab.api.live.assessment import STATUS_KINDS, TIMEOUT_S
+from meshlab.api.live.assessment import STATUS_KINDS, TIMEOUT_S, Assessment
 from meshlab.api.live.capture.cluster import open_connections, take_snapshot
 from meshlab.api.live.capture.parallel import Progress
 from meshlab.api.live.cluster_status import ClusterStatus
 from meshlab.api.live.drift import DriftReport, detect_drift
 from meshlab.api.live.initial_state import InitialClusterState, observe, without_recovered_pods
 from meshlab.api.live.inventory import Inventory
-from meshlab.api.live.machine import BoundMachine
 from meshlab.api.live.managed_state import read_chain_state, read_managed_state
+from meshlab.api.live.readings import NOT_BUILT, collect_machine_readings
+from meshlab.api.live.status import Status
+from meshlab.api.live.unbuilt import mark_unbuilt
+from meshlab.api.result import as_warnings
 from meshlab.base.messages.suggestions import suggest_names
 from meshlab.base.parsing.files import reject_content
 from meshlab.importers import from_snapshot
@@ -31,7 +36,7 @@ from meshlab.live.clients import SYSTEMS, Clients
 from meshlab.live.state_location import StateLocation
 from meshlab.live.target import NoTarget, Target, state_root
 from meshlab.live.target_lookup import target_for, with_spec_region
-from meshlab.model import LiveError, MeshlabError, Topology
+from meshlab.model import LiveError, Machine, MeshlabError, Topology
 from meshlab.provision.plan.builder import Mode
 from meshlab.provision.run.handover import try_download_state
 from meshlab.provision.state.shared.sync import require_own_directory
@@ -42,6 +47,7 @@ __all__ = ["Binding", "InitialClusterState", "bind"]
 WORKLOADS_TIMEOUT_S = 60.0
 RESOURCES_TIMEOUT_FACTOR = 8
 """The timeout multiplier for comparing every provisioned resource, which takes many more calls than a snapshot."""
+_ROW_NAMES = {"aws": "ec2", "kubernetes": "node"}
 
 
 @dataclass(frozen=True, repr=False, eq=False)
@@ -269,3 +275,63 @@ def _resolve_target(topology: Topology, target: object, directory: Path | None) 
             raise NoTarget(f"unknown target {name!r}: use 'embedded', 'live' or a target file.{hint}")
         resolved_target = target_for(name, topology)
     return resolved_target if directory is None else replace(resolved_target, directory=directory)
+
+
+class BoundMachine(Machine):
+    """A `Machine` with a `status` method, equal to the plain one. Copies and pickles are plain machines."""
+
+    _topology: Topology
+    _read: Callable[..., Snapshot]
+
+    def __new__(cls, **values: Any) -> Any:
+        """Make `dataclasses.replace` return a plain machine."""
+        return Machine(**values)
+
+    @classmethod
+    def from_topology(cls, topology: Topology, name: str, read: Callable[..., Snapshot]) -> BoundMachine:
+        """Return a machine of a topology. `read` is the binding's `snapshot` method."""
+        machine = object.__new__(cls)
+        vars(machine).update(
+            _get_field_values(Topology.machine(topology, name)), _topology=topology, _read=read
+        )
+        return machine
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Machine) and _get_field_values(self) == _get_field_values(other)
+
+    __hash__ = Machine.__hash__
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return partial(Machine, **_get_field_values(self)), ()
+
+    def status(self, *, timeout: float = TIMEOUT_S) -> Status:
+        """Read the machine's EC2 state, Talos stage, Node condition, Omni connection and Raft memberships.
+
+        Parameters
+        ----------
+        timeout : float
+            Seconds to wait for all systems together.
+
+        Returns
+        -------
+        Status
+            The rows ``ec2``, ``talos``, ``node`` and ``omni`` where they apply, and one for each Raft group that the
+            machine votes in. A system that cannot be read is ``unknown``.
+        """
+        snapshot = self._read(self._topology, timeout=timeout, kinds=("Node", "Pod"))
+        assessment = Assessment(self._topology, snapshot)
+        rows = {
+            _ROW_NAMES.get(system, system): reading
+            for system, reading in collect_machine_readings(assessment.inventory, self).items()
+        }
+        for name, group in assessment.groups.items():
+            if (member := group.members.get(self.name)) is not None:
+                rows[name] = member._replace(detail="leader") if group.leader == self.name else member
+        state = mark_unbuilt(assessment, None)[self.name].state
+        if state == NOT_BUILT:
+            rows = {name: row._replace(state=state) if row.failed else row for name, row in rows.items()}
+        return Status(f"{self.name}: {state}", rows, as_warnings(assessment.notes))
+
+
+def _get_field_values(machine: Machine) -> dict[str, Any]:
+    return {field.name: getattr(machine, field.name) for field in fields(Machine)}

@@ -10,9 +10,9 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from functools import partial
 
-from meshlab.api.live import expiry
 from meshlab.api.live.backup_status import BackupStatus, read_backup_status
 from meshlab.api.live.capture.parallel import BackgroundRead
 from meshlab.api.result import format_name_list
@@ -21,6 +21,10 @@ from meshlab.importers.snapshot import Snapshot
 from meshlab.importers.snapshot.health import unix_time
 from meshlab.live.chains import Pod, index_replica_pods, read_inbound_peers
 from meshlab.live.initial_data import read_download
+from meshlab.live.kubeconfig import Kubeconfig
+from meshlab.live.secret import Secret
+from meshlab.live.talos.pki import RENEWAL_WINDOW, expiry, get_renewal_time
+from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
 from meshlab.model import Machine, MeshlabError, Topology
 from meshlab.model.chains.replicas import NAMESPACE
@@ -30,11 +34,13 @@ from meshlab.provision.run.handover import catch_up
 from meshlab.provision.run.remote_runs import describe_remote_run
 from meshlab.provision.run.status import RunStatus, read_run_status
 from meshlab.provision.state.backups import describe_outdated_backup
-from meshlab.provision.state.connections import KUBECONFIG, Connections
-from meshlab.provision.state.secret_store import SecretStoreError
+from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG, Connections
+from meshlab.provision.state.secret_store import SecretStore, SecretStoreError
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.chains.addresses import Address, read_addresses
 from meshlab.provision.systems.chains.sync_status import ChainSyncStatus, measure_sync_status
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.secrets import VAULT_CERTIFICATE, decode_key_pair
 from meshlab.provision.systems.retries import query_each
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.disks import read_member_disks
@@ -232,11 +238,9 @@ def _find_state_problem(topology: Topology, target: Target) -> str | None:
 
 def _add_expiry_dates(state: ManagedState, topology: Topology, target: Target) -> ManagedState:
     with open_context(target, topology.name) as context, suppress(SecretStoreError):
-        state = replace(state, ca_expiry_dates=expiry.read_ca_expiry_dates(context))
-        state = replace(
-            state, vault_certificate_dates=expiry.read_vault_certificate_dates(context.secret_store)
-        )
-        state = replace(state, credential_dates=expiry.read_credential_dates(context.secret_store))
+        state = replace(state, ca_expiry_dates=read_ca_expiry_dates(context))
+        state = replace(state, vault_certificate_dates=read_vault_certificate_dates(context.secret_store))
+        state = replace(state, credential_dates=read_credential_dates(context.secret_store))
     return state
 
 
@@ -288,3 +292,46 @@ def _is_running(pod: Pod) -> bool:
     return status.get("phase") != "Pending" and not any(
         state.keys() & {"waiting", "terminated"} for state in states
     )
+
+
+def read_vault_certificate_dates(store: SecretStore) -> dict[str, str] | None:
+    """Return the expiry and renewal dates of Vault's certificate, or None if it is not stored."""
+    key_pair = store.get(VAULT_CERTIFICATE)
+    if key_pair is None:
+        return None
+    pem = decode_key_pair(key_pair).certificate
+    return _format_dates(expiry(pem), get_renewal_time(pem))
+
+
+def read_ca_expiry_dates(context: OperationContext) -> dict[str, str]:
+    """Return the expiry dates of the Talos and Kubernetes CAs; empty if they are not stored."""
+    if TALOS_SECRETS not in context.secret_store:
+        return {}
+    bundle = context.connections.talos_secrets
+    ca_by_system = {"talos": bundle.os, "kubernetes": bundle.kubernetes}
+    return {system: f"{expiry(ca.certificate):%Y-%m-%d}" for system, ca in ca_by_system.items()}
+
+
+def read_credential_dates(store: SecretStore) -> dict[str, str] | None:
+    """Return the expiry and renewal dates of the first Talos or Kubernetes credential to expire, if any."""
+    expiries = _read_credential_expiries(store)
+    return _format_dates(min(expiries), min(expiries) - RENEWAL_WINDOW) if expiries else None
+
+
+def _read_credential_expiries(store: SecretStore) -> list[datetime]:
+    expiries: list[datetime | None] = []
+    certificates = []
+    if talos := store.get(TALOSCONFIG):
+        certificates.append(
+            Talosconfig.from_yaml(Secret(talos.reveal_text(), name="talosconfig")).certificate
+        )
+    if kubernetes := store.get(KUBECONFIG):
+        kubeconfig = Kubeconfig.read(kubernetes)
+        certificates.append(kubeconfig.certificate)
+        expiries.append(kubeconfig.token_expires_at)
+    expiries += [expiry(pem) for pem in certificates if pem]
+    return [expires_at for expires_at in expiries if expires_at]
+
+
+def _format_dates(expires_at: datetime, renewed_from: datetime) -> dict[str, str]:
+    return {"ends": f"{expires_at:%Y-%m-%d}", "renewed_from": f"{renewed_from:%Y-%m-%d}"}

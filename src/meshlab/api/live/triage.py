@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal, NamedTuple
@@ -10,10 +12,12 @@ from urllib.parse import quote
 
 from meshlab.api.live.capture.cluster import open_connections
 from meshlab.api.live.capture.parallel import ParallelReads, Progress
-from meshlab.api.live.metrics import fetch_metrics
+from meshlab.api.live.usage import find_server
 from meshlab.importers.from_snapshot import topology_of
 from meshlab.importers.snapshot import Record, Snapshot
 from meshlab.importers.snapshot.storage import save_snapshot
+from meshlab.incident.collect.collectors.interface import ArtifactNotFoundError
+from meshlab.incident.collect.collectors.prometheus import PERFORMANCE_QUERIES, fetch_series
 from meshlab.incident.collect.files.names import sanitize_path
 from meshlab.incident.detect.coverage import LOG_KIND, METRICS_KIND
 from meshlab.incident.graph.alerts import read_alert
@@ -21,6 +25,8 @@ from meshlab.incident.graph.needed_logs import ContainerLog, MachineLog, list_ne
 from meshlab.model import LiveError, Machine, Topology
 from meshlab.model.profiles.deployment import CHAIN_NAMESPACE
 from meshlab.prometheus.client import Prometheus
+from meshlab.prometheus.services import find_services
+from meshlab.prometheus.transport import PrometheusError
 
 if TYPE_CHECKING:
     from meshlab.api.live.binding import Binding
@@ -30,6 +36,10 @@ TAIL_LINES = 500
 CHAIN_TAIL_LINES = 10_000
 """A stalled java-tron logs hundreds of lines a minute after its last block."""
 MAX_LOG_BYTES = 2 << 20
+HISTORY_S = 7200.0
+POINTS = 240
+SCRAPE_POINTS = 480
+"""Each scrape of a replica, so that its outage is timed as well as the samples allow."""
 
 
 class _LogRead(NamedTuple):
@@ -166,3 +176,31 @@ def _fetch_machine_log(connections: Connections, machine: Machine, log: MachineL
                 name = f"{machine.name}/kubernetes-logs/kube-system/{log.program}{suffix}.log"
                 files[name] = b"".join(client.read_container_log(container.id))
         return files
+
+
+def fetch_metrics(
+    snapshot: Snapshot, connections: Connections, server: Prometheus, timeout_s: float
+) -> Iterator[tuple[str, bytes]]:
+    """Yield the path and content of each response. Yield nothing if no server is named and the cluster has none.
+
+    Raises
+    ------
+    MeshlabError
+        No server has this cluster's metrics, or a query failed. The other queries are still tried.
+    """
+    if not server.address and not find_services(record.data for record in snapshot.get_records("Service")):
+        return
+    now = time.time()
+    api = None if server.url else connections.kubernetes
+    client = find_server(snapshot, api, server, now, time.monotonic() + timeout_s)
+    errors = []
+    for name, query in PERFORMANCE_QUERIES.items():
+        points = SCRAPE_POINTS if name in ("chain_nodes", "up") else POINTS
+        try:
+            with suppress(ArtifactNotFoundError):
+                content = b"".join(fetch_series(client, (now - HISTORY_S, now), query, points))
+                yield f"prometheus/{name}.json", content
+        except PrometheusError as error:
+            errors.append(error)
+    if errors:
+        raise errors[0]

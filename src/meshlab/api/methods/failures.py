@@ -215,8 +215,7 @@ class FailureMethods(Design):
         >>> round(meshlab.reference().availability().to_frame().loc["etcd", "downtime_min_per_year"])
         7
         """
-        from meshlab.api.analysis.availability import Availability
-        from meshlab.api.analysis.promise import MonthlyAvailability
+        from meshlab.api.analysis.availability import Availability, MonthlyAvailability
         from meshlab.simulate.parameters.overrides import with_parameters
 
         objective = arguments.parse_objective(objective)

@@ -17,6 +17,7 @@ from meshlab.api.arguments import explain_missing_extras
 from meshlab.api.provisioning.options import build_request, flags_to_keywords
 from meshlab.api.provisioning.runs import Run, advance_and_wait, make_reporter
 from meshlab.api.result import (
+    Columns,
     Result,
     build_frame,
     describe_frame,
@@ -24,6 +25,7 @@ from meshlab.api.result import (
     fits_repr,
     format_text_table,
     render_fold,
+    tabulate_items,
 )
 from meshlab.base.reporting.html import render_literal
 from meshlab.live.clients import describe_unbound
@@ -427,19 +429,15 @@ class ClusterPlan(Result):
         >>> meshlab.reference().plan(reboot="worker-1").interruptions().loc["solana", "machines"]
         'worker-1'
         """
-        rows = (
-            (
-                row.application,
-                row.replicas,
-                row.required,
-                ", ".join(row.machines),
-                row.seconds,
-                row.handover_s,
-            )
-            for row in predict_interruptions(self.plan, self.topology)
-        )
-        counts = {"application": str, "replicas": int, "required": int}
-        return build_frame(rows, counts | {"machines": str, "predicted_s": float, "handover_s": float})
+        columns: Columns = {
+            "application": (str, lambda row: row.application),
+            "replicas": (int, lambda row: row.replicas),
+            "required": (int, lambda row: row.required),
+            "machines": (str, lambda row: ", ".join(row.machines)),
+            "predicted_s": (float, lambda row: row.seconds),
+            "handover_s": (float, lambda row: row.handover_s),
+        }
+        return tabulate_items(predict_interruptions(self.plan, self.topology), columns)
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per step, in plan order, indexed by step id.

@@ -68,8 +68,7 @@ def availability(
     verbose: Verbose = False,
 ) -> None:
     """Compute each service's availability and what limits it. Example: `meshlab availability cluster.yaml`"""
-    from meshlab.api.analysis.availability import Availability
-    from meshlab.api.analysis.promise import MonthlyAvailability
+    from meshlab.api.analysis.availability import Availability, MonthlyAvailability
     from meshlab.api.arguments import parse_objective
     from meshlab.simulate.parameters.overrides import with_parameters
 
@@ -123,7 +122,7 @@ def _print_json(topology: Topology, result: Availability, objective: float | Non
 
 def _show_causes(result: Availability) -> str:
     """Return the table of the main causes of a single service, or else the option that shows it."""
-    from meshlab.api.analysis.promise import MonthlyAvailability
+    from meshlab.api.analysis.availability import MonthlyAvailability
     from meshlab.api.result import tabulate_frame
 
     if len(result.services) > 1:

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from meshlab.api.live.expiry import read_vault_certificate_dates
+from meshlab.api.live.managed_state import read_vault_certificate_dates
 from meshlab.live import kubernetes_streams
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
