@@ -22,6 +22,7 @@ from meshlab.base.parsing.files import reject_content
 from meshlab.base.units import UnitError, parse_with_unit
 from meshlab.model import Component, InputError, MeshlabError, Topology, UnknownComponent
 from meshlab.model.network.internet import expand_uplink_name
+from meshlab.model.reference_date import parse_date_option, reject_mistyped_months, today
 
 Duration = str | timedelta
 """A duration with its unit (``"20m"``, ``"1h30m"``, ``"24mo"``) or a `datetime.timedelta`."""
@@ -120,8 +121,6 @@ def parse_duration(argument: str, value: Duration, *, allow_zero: bool = False, 
 
 def parse_horizon(value: Duration) -> float:
     """Convert a planning period to seconds. ``12m`` is taken for a mistyped ``12mo``."""
-    from meshlab.model.reference_date import reject_mistyped_months
-
     reject_mistyped_months("horizon", value)
     return parse_duration("horizon", value)
 
@@ -186,8 +185,6 @@ def check_path(argument: str, value: Any) -> Path:
 
 def parse_date(value: date | str | None) -> date:
     """Convert the `on` argument to a date; the default is today."""
-    from meshlab.model.reference_date import parse_date_option, today
-
     if isinstance(value, date) and isinstance(value.year, int):  # pandas' NaT is a date without a year
         return date(value.year, value.month, value.day)
     return parse_date_option("on", str(value or "")) or today()

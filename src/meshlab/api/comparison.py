@@ -39,7 +39,7 @@ from meshlab.api.result import (
     mark_scope_notes,
     mark_warnings,
     merge_caveats,
-    reword_note,
+    merge_notes,
     tabulate_items,
 )
 from meshlab.base.messages.warning_note import WarningNote
@@ -196,19 +196,13 @@ class DesignComparison(Result):
 
     @property
     def notes(self) -> Sequence[str]:
-        notes_by_label = {design.label: _list_notes(design, self.objective) for design in self._designs}
-        notes: list[str] = [
+        outages = [
             WarningNote(f"{design.label}: {text}")
             for design in self._designs
             for text in list_replica_outages(design.resolved.spec, self._day)
         ]
-        for note in dict.fromkeys(note for design_notes in notes_by_label.values() for note in design_notes):
-            labels = [label for label, design_notes in notes_by_label.items() if note in design_notes]
-            if len(labels) == len(notes_by_label):
-                notes.append(note)
-            else:
-                notes.append(reword_note(note, f"{', '.join(labels)}: {note}"))
-        return notes
+        labelled = [(design.label, _list_notes(design, self.objective)) for design in self._designs]
+        return [*outages, *merge_notes(labelled, ", ".join)]
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per design. An unknown value is missing, and an unbounded latency is infinite.
@@ -266,31 +260,17 @@ class DesignComparison(Result):
             raise InputError.single(
                 "promises()", "no objective given", "use compare(designs, objective=0.999)"
             )
-        rows = (
-            (
-                design.label,
-                name,
-                get_miss_probability(design.services[name]),
-                describe_causes(design.services[name]),
-                len(design.services[name].unrated),
-                design.usd_per_month,
-                design.compute_extra_cost(self._designs[0]),
-                not design.cost.missing,
-            )
-            for design in self._designs
-            for name in list_promised_services(design)
-        )
-        columns = {
-            "design": str,
-            "service": str,
-            "monthly_miss_probability": float,
-            "main_cause": str,
-            "unrated_components": int,
-            "usd_per_month": float,
-            "extra_usd_per_month": float,
-            "fully_priced": bool,
-        }
-        return build_frame(rows, columns, 2)
+        rows = []
+        for design in self._designs:
+            extra_usd = design.compute_extra_cost(self._designs[0])
+            cost = (design.usd_per_month, extra_usd, not design.cost.missing)
+            for name in list_promised_services(design):
+                service = design.services[name]
+                risk = (get_miss_probability(service), describe_causes(service), len(service.unrated))
+                rows.append((design.label, name, *risk, *cost))
+        risks = {"monthly_miss_probability": float, "main_cause": str, "unrated_components": int}
+        costs = {"usd_per_month": float, "extra_usd_per_month": float, "fully_priced": bool}
+        return build_frame(rows, {"design": str, "service": str, **risks, **costs}, 2)
 
     def schedule(self) -> pd.DataFrame:
         """Return the orders of each design, as `Cluster.size_workers` does."""

@@ -316,6 +316,20 @@ def merge_caveats(caveats: Mapping[str, str]) -> str:
     return f"{text}. Other errors or unknowns affect {format_name_list(others)}" if others else text
 
 
+def merge_notes(
+    notes: Sequence[tuple[str, Iterable[str]]], name_labels: Callable[[list[str]], str]
+) -> list[str]:
+    """Return each note of several labelled results once. One that holds only for some starts with their labels."""
+    labels_by_note: dict[str, list[str]] = {}
+    for label, own_notes in notes:
+        for note in dict.fromkeys(own_notes):
+            labels_by_note.setdefault(note, []).append(label)
+    return [
+        note if len(labels) == len(notes) else reword_note(note, f"{name_labels(labels)}: {note}")
+        for note, labels in labels_by_note.items()
+    ]
+
+
 def describe_frame(method: str, omitted_rows: int = 0, folded: Sequence[str] = ()) -> str:
     """Name the method that returns a displayed table, and count the rows that the display leaves out."""
     counts = [format_count(omitted_rows, "more row"), *folded] if omitted_rows > 0 else folded

@@ -9,7 +9,7 @@ loss of any one node, host, zone or site. A "fit" compares what a machine needs 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, replace
 from datetime import date, timedelta
 from functools import cached_property
@@ -17,14 +17,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
-from meshlab.api.analysis import capacity_tables as tables
 from meshlab.api.design import Design, get_topology_fields
 from meshlab.api.orders import build_order_frame, fold_orders, format_order_frame
 from meshlab.api.result import (
+    SHOWN,
     Columns,
     Result,
     as_warnings,
     build_frame,
+    build_text_frame,
     finish_plot,
     format_name_list,
     mark_scope_notes,
@@ -32,6 +33,7 @@ from meshlab.api.result import (
     reword_note,
     tabulate_items,
 )
+from meshlab.base.units import humanize_bytes, humanize_duration
 from meshlab.capacity.explore.pod_limits import list_due_limits
 from meshlab.capacity.explore.sizing import size_pools
 from meshlab.capacity.forecast import Recovery, fits, list_workload_sizes, recoveries, summarise_capacity
@@ -43,10 +45,12 @@ from meshlab.capacity.forecast.request_forecast import iter_all_forecasts
 from meshlab.capacity.forecast.volume_limits import describe_small_requests
 from meshlab.capacity.inputs import describe_unused_inputs
 from meshlab.capacity.outlook import CapacityPrediction, DatedFinding
+from meshlab.capacity.provenance import describe, split_source
 from meshlab.capacity.purchasing.schedule import build_schedule
 from meshlab.capacity.report.dates import Runout
 from meshlab.capacity.report.formatting import DAYS, MOST_YEARS, to_sentence
 from meshlab.capacity.usage.limits import ETCD_QUOTA_BYTES
+from meshlab.capacity.usage.readings import format_rate
 from meshlab.capacity.usage.summary import NEARLY_FULL_FRACTION, usage_notes, usage_rows, usage_warnings
 from meshlab.model import Topology
 from meshlab.model.resolved_design import resolve
@@ -68,6 +72,10 @@ if TYPE_CHECKING:
 _FORECAST_STEP_DAYS = 30
 MAX_MACHINES_WITH_FIX = 100
 """For a larger cluster, the search for a fix takes longer than the forecast, so it runs only on request."""
+Row = Mapping[str, Any]
+"""An entry of a list in `Capacity.to_dict`."""
+_MIN_SHOWN_RUNOUTS = 3
+_NOTABLE_PROBABILITY = 0.1
 
 
 def _to_dicts(items: Iterable[Any]) -> list[dict[str, Any]]:
@@ -341,7 +349,16 @@ class Capacity(Result):
     def pools(self) -> pd.DataFrame:
         """Return one row per node pool, earliest first: when its N+1 capacity ends, why, and the fix."""
         advice = {pool.headroom.name: pool.advice for pool in self._sizing.pools} if self._sizing else {}
-        return tables.build_pool_frame(self.headroom, advice)
+        columns: Columns = {
+            "pool": (str, lambda pool: pool.name),
+            "nodes": (int, lambda pool: len(pool.machines)),
+            "status": (str, lambda pool: pool.status),
+            "date": ("datetime64[s]", lambda pool: pool.date),
+            "resource": (str, lambda pool: pool.resource),
+            "limited_by": (str, lambda pool: pool.limited_by),
+            "fix": (str, lambda pool: advice.get(pool.name, "")),
+        }
+        return tabulate_items(self.headroom.pools, columns)
 
     def exceptions(self) -> pd.DataFrame:
         """Return the pods that N+1 leaves out because they are pinned, already Pending or expendable."""
@@ -350,7 +367,15 @@ class Capacity(Result):
 
     def n_plus_one(self) -> pd.DataFrame:
         """Return, for the loss of each node, host and zone today, how many pods move or stay Pending, and why."""
-        return tables.build_loss_frame(self._losses)
+        rows = []
+        for loss in self._losses:
+            pending = sum(pods.pods for pods in loss.pending)
+            pinned = sum(pods.pods for pods in loss.pinned)
+            rows.append((loss.domain, loss.name, loss.survives, loss.moved, pending, pinned, loss.reason))
+        counts = dict.fromkeys(("moved_pods", "pending_pods", "pinned_pods"), int)
+        return build_frame(
+            rows, {"domain": str, "lost": str, "survives": "boolean", **counts, "detail": str}, 2
+        )
 
     def usage(self) -> pd.DataFrame:
         """Return the requests and the last week's measured peak (both per pod for a workload), in ``unit``.
@@ -396,7 +421,7 @@ class Capacity(Result):
     def _fold_rows(self, frame: pd.DataFrame) -> Sequence[str]:
         if self._schedule and self._has_orders:
             return fold_orders(self._schedule)
-        return tables.fold_runouts(frame)
+        return fold_runouts(frame)
 
     def _detail_frames(self) -> dict[str, pd.DataFrame]:
         document = self.to_dict()
@@ -407,8 +432,8 @@ class Capacity(Result):
             "exceptions": self.exceptions(),
             "limits": limits.assign(consequence=[runout.resource.consequence for runout in self._runouts]),
             "single losses": self.n_plus_one().sort_values("survives", kind="stable"),
-            f"{basis} use (workloads per pod)": tables.tabulate_usage(document["usage"]),
-            "requirements": tables.tabulate_requirements(document["needs"], self._day),
+            f"{basis} use (workloads per pod)": tabulate_usage(document["usage"]),
+            "requirements": tabulate_requirements(document["needs"], self._day),
             "recovery times": self.recovery(),
         }
 
@@ -494,3 +519,62 @@ class Capacity(Result):
             growth=self._growth_factor, months=max(1, round(self._horizon_s / SECONDS_PER_MONTH))
         )
         return panel
+
+
+def fold_runouts(frame: pd.DataFrame) -> list[str]:
+    """Return which rows of `Capacity.runouts` to fold: all but the first few, and those likely within the horizon."""
+    nouns = []
+    for position, probability in enumerate(frame["probability_within_horizon"]):
+        is_shown = position < _MIN_SHOWN_RUNOUTS or probability >= _NOTABLE_PROBABILITY
+        nouns.append(SHOWN if is_shown else "later limit")
+    return nouns
+
+
+def tabulate_usage(usage: Sequence[Row]) -> pd.DataFrame:
+    """Return the requests beside the measured use."""
+    peak = "current use" if all(row["pattern"] == "current" for row in usage) else "7-day peak"
+    columns = ["component", "resource", "requested", peak, "limit", "total growth per day", "history"]
+    return build_text_frame(columns, list(map(_format_usage, usage)))
+
+
+def _format_usage(row: Row) -> list[str]:
+    def format_amount(value: float | None) -> str:
+        if value is None:
+            return "-"
+        if row["unit"] == "requests/s":
+            return f"{format_rate(value)}/s"
+        return humanize_bytes(round(value)) if row["unit"] == "B" else f"{round(value, 4):.3g}"
+
+    cells = [format_amount(row[key]) for key in ("requested", "peak", "limit", "growth_per_day")]
+    history = (
+        "one sample"
+        if row["pattern"] == "current"
+        else f"{humanize_duration(row['history_days'] * 86_400)}, {row['pattern']}"
+    )
+    return [row["component"], row["resource"], *cells, history]
+
+
+def tabulate_requirements(requirements: Iterable[Row], day: date) -> pd.DataFrame:
+    """Return the least that each workload needs on a day."""
+    columns = ["workload", "client", "cores", "memory", f"storage on {day}", "source"]
+    return build_text_frame(columns, list(map(_format_requirement, requirements)))
+
+
+def _format_requirement(requirement: Row) -> list[str]:
+    cores, *sizes = (requirement[resource]["least"] for resource in ("cores", "memory", "storage"))
+    amounts = [f"{cores:g}" if cores else "unknown"]
+    amounts += [humanize_bytes(size_bytes) if size_bytes else "unknown" for size_bytes in sizes]
+    citations = "; ".join(dict.fromkeys(_format_citations(requirement["sources"])))
+    return [requirement["workload"], requirement["runs"], *amounts, citations]
+
+
+def _format_citations(sources: Sequence[str]) -> Iterator[str]:
+    """Yield a short citation per source. The tag ``[T]`` marks a value from the spec, and ``[M]`` a measured one."""
+    for source in sources:
+        references = [part for part in split_source(source) if not isinstance(part, str)]
+        if references:
+            yield f"{references[0].title} ({source.rpartition(', ')[2]})"
+        elif "[T]" in source or source.endswith("[M]"):
+            yield describe(source)
+        else:
+            yield "meshlab estimate"

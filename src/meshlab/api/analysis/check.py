@@ -477,6 +477,7 @@ def _escape(text: str) -> str:
 
 def with_patched_nodes(topology: Topology) -> Topology:
     """Return the design with the pod limits, reserved resources, labels and taints that its patches set."""
+    # The analyses do not read patches themselves.
     for machine in topology.machines:
         try:
             patches = [

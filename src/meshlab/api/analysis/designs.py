@@ -26,6 +26,7 @@ from meshlab.api.result import (
     format_name_list,
     mark_warnings,
     merge_caveats,
+    merge_notes,
     reword_note,
     tabulate_items,
 )
@@ -175,7 +176,9 @@ class Sweep(Table):
         frame = pd.concat([result.to_frame() for result in self.results], keys=keys, names=[name])
         self._labels = [f"{name}={key}" for key in keys]
         self._subject = f"Effect of the {name} of {component}"
-        super().__init__(self._subject + self._describe_effect(frame), frame, self._merge_notes())
+        labelled = [(label, result.notes) for label, result in zip(self._labels, self.results, strict=True)]
+        notes = merge_notes(labelled, lambda labels: f"For {format_name_list(labels)}")
+        super().__init__(self._subject + self._describe_effect(frame), frame, notes)
 
     def _describe_effect(self, frame: pd.DataFrame) -> str:
         """Name the figure that changes most, with its first and last value."""
@@ -186,20 +189,6 @@ class Sweep(Table):
             return ": no change" if all(self._find_constant_rows(frame)) else ""
         first, last = map(format_cell, (change.first, change.last))
         return f": {change.column} of {change.line} goes from {first} to {last}"
-
-    def _merge_notes(self) -> list[str]:
-        """Return each note once. One that holds only for some values names them."""
-        labels_by_note: dict[str, list[str]] = {}
-        for label, result in zip(self._labels, self.results, strict=True):
-            for note in dict.fromkeys(result.notes):
-                labels_by_note.setdefault(note, []).append(label)
-        notes = []
-        for note, labels in labels_by_note.items():
-            if len(labels) == len(self.results):
-                notes.append(note)
-            else:
-                notes.append(reword_note(note, f"For {format_name_list(labels)}: {note}"))
-        return notes
 
     def _describe_caveat(self) -> str:
         caveats = (getattr(result, "_caveat", "") for result in self.results)

@@ -66,7 +66,6 @@ class Review(Result):
         """`stated` is the design as the user wrote it, to which the fixes apply. `to_cluster` wraps the fixed one."""
         self._stated = topology if stated is None else stated
         self._to_cluster = to_cluster
-        self._topology = topology
         self.upgrade_path = rehearse(topology, str(upgrade)) if upgrade else None
         self.findings: tuple[Finding, ...]
         if self.upgrade_path:

@@ -532,7 +532,7 @@ def render_difference(old: str, new: str) -> str:
 
 
 def _hide_private_values(text: str, numbers: dict[str, int]) -> str:
-    """Replace each private value by a number, which shows whether it has changed."""
+    """A notebook stores the text, so replace each possible secret by a number, which shows whether it has changed."""
     text = text.removeprefix("\ufeff")  # libyaml's positions do not count a byte order mark
     spans = set(_iter_private_spans(yaml.compose(text, Loader=yaml.CSafeLoader), is_private=False))
     for start, end in sorted(spans, reverse=True):

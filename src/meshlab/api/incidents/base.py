@@ -26,6 +26,7 @@ from meshlab.api.arguments import check_integer
 from meshlab.api.incidents import frames
 from meshlab.api.incidents.inputs import PathArgument
 from meshlab.api.incidents.logs import LogTable
+from meshlab.api.incidents.statement import propose_replica_faults, propose_statement, propose_uplink_faults
 from meshlab.api.result import Result, Table
 from meshlab.incident import record
 from meshlab.incident.clocks.zones import get_tzinfo
@@ -45,6 +46,8 @@ from meshlab.incident.edits.storage import EditsRead
 from meshlab.incident.episodes.scope import seconds
 from meshlab.incident.impact.assessment import assess_impact
 from meshlab.incident.loading import open_incident, save_incident
+from meshlab.incident.rank.scenario import NoScenarioError
+from meshlab.incident.rank.stated import state_fault
 from meshlab.incident.record import get_applied_zones
 from meshlab.incident.report.facts import WRITTEN, Milestone
 from meshlab.incident.report.from_logs.user_impact import apply_stated_impact
@@ -451,7 +454,6 @@ class AnalysedIncident(Result):
         return incident
 
     def _propose(self, faults: Iterable[dict[str, Any]]) -> EpisodeEdits:
-        from meshlab.api.incidents.statement import propose_statement
 
         current = next((edit for edit in self._edits if edit.is_stated), self._editor.current)
         return propose_statement(
@@ -460,9 +462,6 @@ class AnalysedIncident(Result):
 
     def _propose_faults(self) -> list[dict[str, Any]]:
         """Return the loss of a site that was cut off, else the first cause's faults, else each lost chain replica."""
-        from meshlab.api.incidents.statement import propose_replica_faults, propose_uplink_faults
-        from meshlab.incident.rank.scenario import NoScenarioError
-        from meshlab.incident.rank.stated import state_fault
         from meshlab.incident.report.episode.replay import build_setup
 
         topology = self._stored_incident.topology

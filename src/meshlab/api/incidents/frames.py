@@ -92,24 +92,12 @@ def tabulate_replicas(summary: Summary) -> pd.DataFrame:
 
 def tabulate_episodes(summary: Summary) -> pd.DataFrame:
     """Return one row per episode, in time order."""
-    rows = [
-        (
-            *_parse_span(episode.start, episode.end),
-            episode.resolved,
-            episode.title,
-            ", ".join(episode.components),
-            index == summary.episode,
-        )
-        for index, episode in enumerate(summary.episodes)
-    ]
-    frame = build_frame(
-        rows,
-        **_TIME_SPAN_COLUMNS,
-        resolved="boolean",
-        title=TEXT_DTYPE,
-        components=TEXT_DTYPE,
-        selected="bool",
-    )
+    rows = []
+    for index, episode in enumerate(summary.episodes):
+        details = (episode.resolved, episode.title, ", ".join(episode.components))
+        rows.append((*_parse_span(episode.start, episode.end), *details, index == summary.episode))
+    texts = dict.fromkeys(("title", "components"), TEXT_DTYPE)
+    frame = build_frame(rows, **_TIME_SPAN_COLUMNS, resolved="boolean", **texts, selected="bool")
     return _number_rows(frame, "episode")
 
 
@@ -196,25 +184,13 @@ def tabulate_files(summary: Summary) -> pd.DataFrame:
     problems: dict[str, list[str]] = {}
     for file in summary.unread:
         problems.setdefault(file.path, []).append(file.why)
-    rows = [
-        (
-            file.path,
-            ", ".join(file.formats),
-            file.rows,
-            file.not_understood,
-            "; ".join(problems.pop(file.path, ())),
-        )
-        for file in summary.files
-    ]
+    rows = []
+    for parsed in summary.files:
+        problem = "; ".join(problems.pop(parsed.path, ()))
+        rows.append((parsed.path, ", ".join(parsed.formats), parsed.rows, parsed.not_understood, problem))
     rows += [(name, "", 0, 0, "; ".join(reasons)) for name, reasons in problems.items()]
-    frame = build_frame(
-        rows,
-        file=TEXT_DTYPE,
-        formats=TEXT_DTYPE,
-        parsed_lines="int64",
-        unparsed_lines="int64",
-        problem=TEXT_DTYPE,
-    )
+    counts = dict.fromkeys(("parsed_lines", "unparsed_lines"), "int64")
+    frame = build_frame(rows, file=TEXT_DTYPE, formats=TEXT_DTYPE, **counts, problem=TEXT_DTYPE)
     return frame.set_index("file")
 
 

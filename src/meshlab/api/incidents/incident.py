@@ -16,15 +16,11 @@ import pandas as pd
 from meshlab.api.arguments import check_integer, require_widgets
 from meshlab.api.incidents import frames
 from meshlab.api.incidents.base import AnalysedIncident
-from meshlab.api.incidents.inputs import (
-    PathArgument,
-    TimeArgument,
-    parse_time_range,
-    parse_timestamp,
-)
+from meshlab.api.incidents.inputs import PathArgument, TimeArgument, parse_time_range, parse_timestamp
 from meshlab.api.incidents.logs import CauseEvidence
 from meshlab.api.incidents.notes import describe_caveats, describe_coverage
 from meshlab.api.incidents.outputs import check_output_file, link_path, write_output_file
+from meshlab.api.incidents.statement import IncidentStatement
 from meshlab.api.result import Table, finish_plot
 from meshlab.base.folders import write_document
 from meshlab.incident.episodes.selection import select
@@ -45,7 +41,6 @@ if TYPE_CHECKING:
 
     from meshlab.api.incidents.designs import Counterfactuals
     from meshlab.api.incidents.replay import IncidentReplay
-    from meshlab.api.incidents.statement import IncidentStatement
     from meshlab.views.panels.components.panel import Panel
     from meshlab.views.panels.incident import IncidentPanel
 
@@ -308,7 +303,6 @@ class Incident(AnalysedIncident):
         MeshlabError
             No period was stated, and the evidence has no dates.
         """
-        from meshlab.api.incidents.statement import IncidentStatement
 
         stated = next((edit for edit in self._edits if edit.is_stated), None)
         faults = [] if stated and stated.faults else self._propose_faults()

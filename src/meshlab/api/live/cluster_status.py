@@ -6,28 +6,32 @@ A "reading" is a component's state, with the system that reported it. A "bring-u
 from __future__ import annotations
 
 import re
+import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from meshlab.api.live.assessment import Assessment
 from meshlab.api.live.fork_status import ForkStatus
 from meshlab.api.live.managed_state import ManagedState
-from meshlab.api.live.memory_kills import describe_memory_kills, list_memory_kills
 from meshlab.api.live.readings import NOT_BUILT, SERVING_STATES, UNKNOWN, HealthReading
 from meshlab.api.live.status import Status
 from meshlab.api.live.unbuilt import mark_unbuilt
 from meshlab.api.result import SHOWN, as_warnings, build_text_frame
 from meshlab.base.messages.sanitize import format_count, join_names, join_truncated
 from meshlab.base.messages.warning_note import WarningNote
-from meshlab.importers.snapshot import Outcome, Snapshot
+from meshlab.base.parsing.coercion import as_mappings, as_string, dig
+from meshlab.importers.snapshot import Outcome, Record, Snapshot
+from meshlab.importers.snapshot.health import unix_time
+from meshlab.live.chains import get_chain_role
 from meshlab.live.clients import SYSTEMS
 from meshlab.live.talos.system_volumes import RUNTIME_MOUNTS
 from meshlab.model.chains.states import ReplicaState
 from meshlab.model.hardware.missing_disks import describe_missing_disks
 from meshlab.model.imported_chains import list_chains
+from meshlab.model.profiles.deployment import CONSENSUS
 from meshlab.model.topology import Topology
 from meshlab.provision.notices import UNCHECKED_REVISION_MESSAGE
 from meshlab.provision.request import PlanRequest
@@ -45,8 +49,9 @@ if TYPE_CHECKING:
 
     from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport
 
-
 CA_WARNING_PERIOD = timedelta(days=365)
+RECENT_S = 86_400.0
+_MAX_LINES = 5
 
 
 class ClusterStatus(Status):
@@ -365,7 +370,7 @@ def _find_etcd_alarms(assessment: Assessment) -> dict[str, list[str]]:
 def format_warnings(
     alarms: Mapping[str, Sequence[str]], managed: ManagedState, format_request: Callable[[PlanRequest], str]
 ) -> Iterator[str]:
-    """Yield all warnings, the most urgent kinds first."""
+    """Yield all warnings with their fixes, the most urgent kinds first."""
     if managed.state_problem:
         yield managed.state_problem
     for group, names in alarms.items():
@@ -452,3 +457,90 @@ def format_node_warnings(
                 wipe_hint = f"`{wipe_command}` wipes it (images, logs, any etcd data) and reboots"
                 fix = wipe_hint if volume in RUNTIME_MOUNTS else USER_VOLUME_FULL_HINT
                 yield f"{volume} of {name} is {used_fraction:.0%} full: {fix}"
+
+
+@dataclass(frozen=True)
+class MemoryKill:
+    """A container whose last termination has the reason OOMKilled.
+
+    Attributes
+    ----------
+    at
+        The Unix time of the kill; None if it is unknown.
+    limit
+        The container's memory limit; empty if it has none.
+    is_recent
+        Whether it may have been within `RECENT_S` of the snapshot, or the container has not run since.
+    """
+
+    namespace: str
+    pod: str
+    container: str
+    at: float | None
+    limit: str
+    is_recent: bool
+    fix: str
+
+    def describe(self) -> str:
+        when = f" at {datetime.fromtimestamp(self.at, UTC):%Y-%m-%d %H:%M} UTC" if self.at else ""
+        limit = f"with a limit of {self.limit}" if self.limit else "without a limit"
+        return f"{self.pod}: container {self.container} was killed for memory{when}, {limit}: {self.fix}"
+
+    def to_dict(self) -> dict[str, object]:
+        """Return an entry of ``memory_kills`` in ``meshlab status --json``."""
+        return {
+            "namespace": self.namespace,
+            "pod": self.pod,
+            "container": self.container,
+            "time": datetime.fromtimestamp(self.at, UTC).isoformat() if self.at else None,
+            "limit": self.limit or None,
+        }
+
+
+def list_memory_kills(snapshot: Snapshot) -> list[MemoryKill]:
+    """Return the kills in all pods, the latest first. A pod keeps only each container's last termination."""
+    now = snapshot.at or time.time()
+    kills = (kill for pod in snapshot.get_records("Pod") for kill in _list_pod_kills(pod, now))
+    return sorted(kills, key=lambda kill: -(kill.at or now))
+
+
+def _list_pod_kills(pod: Record, now: float) -> Iterator[MemoryKill]:
+    for spec_key, status_key in (
+        ("initContainers", "initContainerStatuses"),
+        ("containers", "containerStatuses"),
+    ):
+        containers = {item.get("name"): item for item in as_mappings(dig(pod.data, "spec", spec_key))}
+        for status in as_mappings(pod.status.get(status_key)):
+            exits = (dig(status, state, "terminated") for state in ("state", "lastState"))
+            if not (kill := next((item for item in exits if dig(item, "reason") == "OOMKilled"), None)):
+                continue
+            name, at = as_string(status.get("name")), unix_time(kill.get("finishedAt"))
+            limit = str(dig(containers.get(name), "resources", "limits", "memory") or "")
+            is_recent = at is None or now - at < RECENT_S or dig(status, "state", "waiting") is not None
+            yield MemoryKill(
+                pod.namespace,
+                pod.name,
+                name,
+                at=at,
+                limit=limit,
+                is_recent=is_recent,
+                fix=_advise(pod, name, limit),
+            )
+
+
+def _advise(pod: Record, container: str, limit: str) -> str:
+    """The runtime gives the same reason when the whole node runs out of memory."""
+    if not limit:
+        return "check the memory of its node"
+    if not get_chain_role(pod.data):
+        return "raise that limit, unless its node ran out of memory"
+    keys = "`memory` or `consensus-memory-share`" if container == CONSENSUS else "`memory`"
+    return f"raise the workload's {keys}, unless its node ran out of memory"
+
+
+def describe_memory_kills(kills: Sequence[MemoryKill], *, recent: bool) -> list[str]:
+    """Return a line for each of the recent kills, or of the others. Many are cut short."""
+    lines = [kill.describe() for kill in kills if kill.is_recent == recent]
+    if len(lines) > _MAX_LINES:
+        lines[_MAX_LINES - 1 :] = [f"{len(lines) - _MAX_LINES + 1} more containers were killed for memory"]
+    return lines

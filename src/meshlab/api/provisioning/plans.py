@@ -13,7 +13,6 @@ from functools import cached_property
 from html import escape
 from typing import TYPE_CHECKING, Any
 
-from meshlab.api.arguments import explain_missing_extras
 from meshlab.api.provisioning.options import build_request, flags_to_keywords
 from meshlab.api.provisioning.runs import Run, advance_and_wait, make_reporter
 from meshlab.api.result import (
@@ -41,6 +40,7 @@ from meshlab.provision.plan.builder import CannotPlan, Mode
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import preview
+from meshlab.provision.plan.step import Step
 from meshlab.provision.protection.prediction import predict_interruptions
 from meshlab.provision.run.applied_spec import SpecEdits, find_spec_edits
 from meshlab.provision.run.approval_summary import (
@@ -313,10 +313,9 @@ class ClusterPlan(Result):
             The plan is an offline preview.
         """
         target = self._require_target()
-        with explain_missing_extras():
-            from meshlab.views.panels.bringup import BringUpPanel
+        from meshlab.views.panels.bringup import BringUpPanel
 
-            return BringUpPanel(self.plan, self.topology, target, self._read_states, skip_checks=skip_checks)
+        return BringUpPanel(self.plan, self.topology, target, self._read_states, skip_checks=skip_checks)
 
     def _read_states(self) -> dict[str, State]:
         from meshlab.api.live.binding import Binding
@@ -446,27 +445,23 @@ class ClusterPlan(Result):
         duration_p50_s and duration_p95_s (estimates), and cost_usd_per_month (the change; NaN if the price is unknown).
         """
         phase_by_step = phases(self.plan, self.topology)
-        rows = []
-        for step in self.plan:
-            cost = self.plan.get_cost_change(step)
-            cost_change = math.nan if cost.missing else cost.monthly or 0.0  # not -0.0
-            verdict = self._verdicts.get(step.id)
-            rows.append(
-                (
-                    step.id,
-                    phase_by_step[step.id],
-                    step.title,
-                    str(self.plan.actions.get(step.id, "unknown")),
-                    verdict.ruling if verdict else "unknown",
-                    is_irreversible(self.plan, step),
-                    step.duration.quantile(0.5),
-                    step.duration.quantile(0.95),
-                    cost_change,
-                )
-            )
-        text_columns = dict.fromkeys(("step", "phase", "title", "action", "guard"), str)
-        numeric_columns = dict.fromkeys(("duration_p50_s", "duration_p95_s", "cost_usd_per_month"), float)
-        return build_frame(rows, {**text_columns, "irreversible": bool, **numeric_columns})
+        rulings = {name: verdict.ruling for name, verdict in self._verdicts.items()}
+        columns: Columns = {
+            "step": (str, lambda step: step.id),
+            "phase": (str, lambda step: phase_by_step[step.id]),
+            "title": (str, lambda step: step.title),
+            "action": (str, lambda step: str(self.plan.actions.get(step.id, "unknown"))),
+            "guard": (str, lambda step: rulings.get(step.id, "unknown")),
+            "irreversible": (bool, lambda step: is_irreversible(self.plan, step)),
+            "duration_p50_s": (float, lambda step: step.duration.quantile(0.5)),
+            "duration_p95_s": (float, lambda step: step.duration.quantile(0.95)),
+            "cost_usd_per_month": (float, lambda step: self._price_step(step)),
+        }
+        return tabulate_items(self.plan, columns)
+
+    def _price_step(self, step: Step) -> float:
+        cost = self.plan.get_cost_change(step)
+        return math.nan if cost.missing else cost.monthly or 0.0  # not -0.0
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Plot the steps, their dependencies and the critical path.
@@ -476,10 +471,9 @@ class ClusterPlan(Result):
         ax
             Axes to draw on, which are returned; by default a new figure is.
         """
-        with explain_missing_extras():
-            from meshlab.views.plots.steps import plot_steps
+        from meshlab.views.plots.steps import plot_steps
 
-            return finish_plot(plot_steps(self.plan, ax), ax, f"Steps and dependencies: {self.plan.name}")
+        return finish_plot(plot_steps(self.plan, ax), ax, f"Steps and dependencies: {self.plan.name}")
 
     @property
     def title(self) -> str:

@@ -15,7 +15,7 @@ from dataclasses import astuple
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from meshlab.api.arguments import Duration, explain_missing_extras, parse_duration
+from meshlab.api.arguments import Duration, parse_duration
 from meshlab.api.result import SHOWN, Result, Table, build_frame, finish_plot
 from meshlab.model import LiveError, Timeline
 from meshlab.provision.notices import describe_remaining_resources
@@ -304,12 +304,11 @@ class Run(Result):
         ax
             Axes to draw on, which are returned; by default a new figure is.
         """
-        with explain_missing_extras():
-            from meshlab.views.plots.run_progress import plot_run
+        from meshlab.views.plots.run_progress import plot_run
 
-            return finish_plot(
-                plot_run(self.to_frame(), self.title, ax), ax, f"Step times by phase. {self.title}"
-            )
+        return finish_plot(
+            plot_run(self.to_frame(), self.title, ax), ax, f"Step times by phase. {self.title}"
+        )
 
     @property
     def title(self) -> str:
