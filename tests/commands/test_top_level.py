@@ -16,7 +16,7 @@ from command_line import CliResult
 
 import meshlab as package
 from meshlab.commands.cli import COMMANDS, app
-from meshlab.commands.similar import SIMILAR_COMMANDS
+from meshlab.commands.helptext import SIMILAR_COMMANDS
 
 PROGRAM = Path(sys.executable).parent / "meshlab"
 

@@ -74,7 +74,7 @@ def _process_bundle(path: Path) -> None:
 
 
 def _process_incident(folder: Path) -> None:
-    from meshlab.commands.validation.evidence import load_measurements
+    from meshlab.commands.validation.calibration import load_measurements
     from meshlab.incident.record import Incident
     from meshlab.simulate.parameters.calibration.histories import check_histories, fit_histories
     from meshlab.simulate.parameters.table import Parameters

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from fakes.probe_samples import record_leader_failure, write_leader_failure
-from meshlab.commands.incidents.live_display import find_changes, render_screen
+from meshlab.commands.incidents.watching import find_changes, render_screen
 from meshlab.incident.collect.observe.samples import ProbeSample, WatchSamples
 from meshlab.incident.live_analysis.analysis import LiveAnalysis
 from meshlab.incident.live_analysis.status import (

@@ -3,6 +3,7 @@
 Exit codes: 0 success; 1 a check failed; 2 invalid input; 3 a live system failed and the run can be resumed.
 """
 
+import errno
 import io
 import os
 import platform
@@ -15,33 +16,22 @@ from typing import Annotated, Any
 import typer
 
 from meshlab import __version__
+from meshlab.base.environment.extras import to_missing_extra_error
+from meshlab.base.errors import InputError, MeshlabError
 from meshlab.base.messages.call_log import enable_call_log
 from meshlab.base.parsing import LIMITS_ENV_VAR, Limits
-from meshlab.commands import check, ctrl_c, design, emulate, getting_started, init, simulate, snapshot
-from meshlab.commands.bringup import (
-    credentials,
-    doctor,
-    drift,
-    export,
-    journals,
-    media,
-    pause,
-    plans,
-    state,
-    status,
-)
+from meshlab.commands import ctrl_c, design, emulate, getting_started, simulate, snapshot
+from meshlab.commands.bringup import credentials, doctor, drift, export, journals, media, pause, plans, status
 from meshlab.commands.capacity import availability, cost, explore, forecast, latency, report, savings
-from meshlab.commands.helptext import Command, Group
+from meshlab.commands.helptext import Command, Group, describe_similar
 from meshlab.commands.incidents import advising, evidence, watching
 from meshlab.commands.incidents import group as incidents
 from meshlab.commands.output import print_error, print_json, print_notice
-from meshlab.commands.similar import describe_similar
-from meshlab.commands.system_errors import to_user_error
 from meshlab.commands.validation import calibration, validation
 
 COMMANDS: dict[str, dict[str, Callable[..., None] | typer.Typer]] = {
     "Start": {
-        "init": init.init,
+        "init": getting_started.init,
         "lab": getting_started.lab,
         "demo": getting_started.demo,
         "import": design.import_,
@@ -53,7 +43,7 @@ COMMANDS: dict[str, dict[str, Callable[..., None] | typer.Typer]] = {
         "availability": availability.availability,
         "fail": simulate.fail,
         "simulate": simulate.simulate,
-        "check": check.check,
+        "check": design.check,
         "review": design.review,
         "latency": latency.latency,
         "cost": cost.cost,
@@ -77,7 +67,7 @@ COMMANDS: dict[str, dict[str, Callable[..., None] | typer.Typer]] = {
         "credentials": credentials.credentials,
         "backup": credentials.backup,
         "restore": credentials.restore,
-        "share": state.share,
+        "share": journals.share,
         "journal": journals.journal,
     },
     "Post-mortems": {
@@ -94,6 +84,19 @@ PASS_THROUGH_SETTINGS = {"allow_extra_args": True, "ignore_unknown_options": Tru
 """Click settings with which `lab` forwards unknown options to JupyterLab."""
 _INTERRUPTED = 130
 """The exit code after Ctrl-C, which Typer also returns."""
+_FILESYSTEM_ERRNOS = {
+    errno.EACCES,
+    errno.EPERM,
+    errno.EROFS,
+    errno.ENOSPC,
+    errno.EDQUOT,
+    errno.ENOTDIR,
+    errno.EISDIR,
+    errno.ENAMETOOLONG,
+    errno.ELOOP,
+    errno.EFBIG,
+    errno.EIO,
+}
 
 
 class RootGroup(Group):
@@ -141,7 +144,6 @@ def meshlab(
     limits: Annotated[
         str,
         typer.Option(
-            "--limits",
             metavar="size=200MB,…",
             envvar=LIMITS_ENV_VAR,
             help="raise the limits on input files: size, depth, values, time",
@@ -207,6 +209,24 @@ def _report_error(error: Any) -> int:
     if "--json" in sys.argv:
         print_json({"error": error.format_message(), "exit_code": error.exit_code})
     return int(error.exit_code)
+
+
+def to_user_error(error: BaseException) -> MeshlabError | None:
+    """Return an error that the user can act on, or None if the failure is a bug in meshlab."""
+    if isinstance(error, MeshlabError):
+        return error
+    if isinstance(error, ModuleNotFoundError):
+        return to_missing_extra_error(error)
+    if isinstance(error, OSError) and error.errno in _FILESYSTEM_ERRNOS:
+        path = os.fsdecode(error.filename) if isinstance(error.filename, (str, bytes)) else "a file"
+        reason = (error.strerror or str(error)).lower()
+        hint = "check free space and permissions, or use another path ($MESHLAB_STATE for state)"
+        return InputError.single(path, reason, hint)
+    if isinstance(error, RecursionError):
+        return InputError.single("the input", "is nested too deeply or refers to itself", "reduce nesting")
+    if isinstance(error, MemoryError):
+        return InputError.single("the input", "needs more memory than is available", "reduce its size")
+    return None
 
 
 if __name__ == "__main__":

@@ -1,7 +1,13 @@
-"""The `emulate` command group: start, inspect and stop the emulated cluster, and inject faults into it."""
+"""The `emulate` command group: start, inspect and stop the emulated cluster, and inject faults into it.
 
+For `inject`, the fault catalogue (docs/faults.md) gives a recipe for each fault: the subcommands to run, and their
+"fidelity", which is how closely they match the real fault.
+"""
+
+import io
+import json
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import redirect_stdout, suppress
 from contextvars import ContextVar
 from enum import StrEnum
 from pathlib import Path
@@ -13,8 +19,8 @@ from meshlab.base.errors import InputError
 from meshlab.base.messages.sanitize import format_count
 from meshlab.base.units import UnitError, parse_with_unit
 from meshlab.commands.helptext import Group
-from meshlab.commands.incidents.injecting import inject
-from meshlab.commands.output import Json, Verbose, print_notice, print_result
+from meshlab.commands.options import Json, Verbose
+from meshlab.commands.output import print_notice, print_result
 from meshlab.commands.screen import format_screen
 from meshlab.views.terminal import SCREEN_LINES
 
@@ -41,6 +47,32 @@ _EMULATOR_HELP = "name or state directory of the emulated cluster; needed only i
 EmulatorName = Annotated[str | None, typer.Argument(metavar="NAME", help=_EMULATOR_HELP)]
 _selected_emulator: ContextVar[str | None] = ContextVar("selected", default=None)
 """The group's ``--name`` option, for its subcommands; None if it was not given."""
+
+
+def inject(
+    context: typer.Context,
+    fault: Annotated[str, typer.Argument(metavar="FAULT", help="a fault id from docs/faults.md")],
+    machine: Annotated[
+        str | None, typer.Argument(help="a machine (default: the catalogue's example)")
+    ] = None,
+    as_json: Json = False,
+) -> None:
+    """Reproduce a catalogue fault's effect and log lines. Example: `meshlab emulate inject nic-hang worker-2`"""
+    from meshlab.emulate.faults.recipes import recipe
+
+    steps, fidelity = recipe(fault, machine)
+    group: Any = context.parent
+    results = []
+    for name, *arguments in steps:
+        command = group.command.commands[name]
+        with redirect_stdout(io.StringIO()) as output:
+            command.invoke(command.make_context(name, [*arguments, "--json"], parent=group))
+        results.append({"command": " ".join((name, *arguments)), **json.loads(output.getvalue())})
+    lines = [
+        f"injected {fault} ({fidelity})",
+        *(f"  {result.get('text', result['command'])}" for result in results),
+    ]
+    print_result({"fault": fault, "fidelity": fidelity, "steps": results}, as_json, "\n".join(lines))
 
 
 @app.callback()
@@ -220,7 +252,7 @@ def api_faults(
 
 def skew(
     machine: Machine,
-    seconds: Annotated[float, typer.Option("--seconds", help="clock offset; negative means behind")] = 90.0,
+    seconds: Annotated[float, typer.Option(help="clock offset; negative means behind")] = 90.0,
     as_json: Json = False,
 ) -> None:
     """Make a machine report clock skew until it reboots. Example: `meshlab emulate skew worker-2`"""
@@ -318,7 +350,7 @@ def partition(
     a: LinkEnd,
     b: LinkEnd,
     direction: Annotated[
-        str, typer.Option("--direction", help="block `both` directions, or `forward` (A to B only)")
+        str, typer.Option(help="block `both` directions, or `forward` (A to B only)")
     ] = "both",
     as_json: Json = False,
 ) -> None:
@@ -335,7 +367,7 @@ def delay(
     a: LinkEnd,
     b: LinkEnd,
     latency: Annotated[str, typer.Argument(help="added one-way latency, such as 50ms")],
-    loss: Annotated[str, typer.Option("--loss", help="packet loss, such as 2%")] = "0",
+    loss: Annotated[str, typer.Option(help="packet loss, such as 2%")] = "0",
     as_json: Json = False,
 ) -> None:
     """Add latency and packet loss between A and B. Example: `meshlab emulate delay us-east-1 dc-1 50ms --loss 2%`"""
@@ -379,7 +411,7 @@ def kubeconfig(
         "kubeconfig"
     ),
     machine: Annotated[
-        str | None, typer.Option("--machine", help="use this node's API server (default: the first)")
+        str | None, typer.Option(help="use this node's API server (default: the first)")
     ] = None,
     as_json: Json = False,
     target: StateTarget = "embedded",

@@ -1,24 +1,23 @@
-"""Options, printing and file helpers shared by all commands. Results go to stdout; progress and errors to stderr."""
+"""Printing and file helpers shared by all commands. Results go to stdout; progress and errors to stderr."""
 
 from __future__ import annotations
 
 import json
+import os
 import sys
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, replace
 from errno import EISDIR
 from pathlib import Path
 from tempfile import TemporaryFile
-from typing import TYPE_CHECKING, Annotated, Any
-
-import typer
+from typing import TYPE_CHECKING, Any
 
 from meshlab.base.environment.extras import MissingExtra
 from meshlab.base.errors import InputError, MeshlabError
-from meshlab.base.folders import explain_write_errors, replacing_file
+from meshlab.base.folders import explain_write_errors, keep_backup, lock_folder, replacing_file
 from meshlab.base.folders.access import describe_read_only, is_read_only
 from meshlab.base.messages.sanitize import sanitize_text, shorten
 from meshlab.base.units import humanize_duration
@@ -31,21 +30,6 @@ if TYPE_CHECKING:
 
 _SHARED_ARGUMENTS = ("budget", "growth", "load", "replicates", "samples", "seed", "workers")
 """Python arguments whose command-line option has the same name."""
-
-Spec = Annotated[
-    Path, typer.Argument(metavar="SPEC", help="a spec file, or `starter`, `reference` or `hardened`")
-]
-Json = Annotated[bool, typer.Option("--json", help="print the result as JSON")]
-Overwrite = Annotated[
-    bool, typer.Option("--overwrite", help="replace files that you wrote or edited, and keep backups")
-]
-Sources = Annotated[bool, typer.Option("--sources", help="show the source of each number")]
-Samples = Annotated[int, typer.Option(min=100, help="number of Monte Carlo samples")]
-Seed = Annotated[int, typer.Option(min=0, help="random seed")]
-Verbose = Annotated[bool, typer.Option("--verbose", "-v", help="show full details")]
-TargetName = Annotated[
-    str, typer.Option("--target", help="`embedded` (the emulator), `live` or a target file")
-]
 
 
 def print_error(error: MeshlabError) -> None:
@@ -273,3 +257,27 @@ def resolve_target(name: str, topology: Topology, *, download: bool = True) -> T
             f"the default target is the emulator; pass --target FILE for a real cluster. For the emulator, {error}"
         ) from None
     return running.target_for(topology)
+
+
+def format_spec(topology: Topology, output: Path | None, sources: Iterable[Path]) -> str:
+    """Return the text of a spec. If it replaces a spec among its `sources`, that one's layout and comments are kept."""
+    from meshlab.base.parsing import YAML_LIMITS, read_text
+    from meshlab.model.spec import dump, parse
+    from meshlab.model.spec.rewrite import dump_like
+
+    if output and os.path.realpath(output) in map(os.path.realpath, sources):
+        with suppress(InputError):  # the source is not a spec
+            text = read_text(output, YAML_LIMITS)
+            parse(text, str(output))
+            return dump_like(replace(topology, origin=str(output)), text, str(output), {}).text
+    return dump(topology)
+
+
+def write_spec(output: Path, text: str) -> None:
+    """Write a spec. If the file has another text, keep a backup and say where."""
+
+    with lock_folder(Path(os.path.realpath(output)).parent):
+        backup = keep_backup(output, text.encode())
+        write_output(output, text)
+    if backup:
+        print_notice(f"The previous {output} is in {backup}.")

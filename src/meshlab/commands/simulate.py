@@ -9,11 +9,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.commands.options import Json, Seed, Spec, Verbose
 from meshlab.commands.output import (
-    Json,
-    Seed,
-    Spec,
-    Verbose,
     errors_as_options,
     load_topology,
     parse_duration_option,
@@ -53,9 +50,7 @@ def fail(
 
 def simulate(
     spec: Spec,
-    scenario: Annotated[
-        Path, typer.Option("--scenario", help="a scenario file, or a bundled name such as lose-master")
-    ],
+    scenario: Annotated[Path, typer.Option(help="a scenario file, or a bundled name such as lose-master")],
     replicates: Annotated[int, typer.Option(min=1, help="number of simulation runs")] = 100,
     seed: Seed = 0,
     workers: Annotated[int, typer.Option(min=1, help="number of processes; does not affect the result")] = 1,

@@ -1,4 +1,4 @@
-"""The `snapshot` and `diff` commands, and the options of commands that read a cluster through a kubeconfig."""
+"""The `snapshot` and `diff` commands, and the helpers of commands that read a cluster through a kubeconfig."""
 
 from __future__ import annotations
 
@@ -9,9 +9,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from meshlab.base.errors import InputError
+from meshlab.commands.options import Json, Kubeconfig, Timeout, Verbose
 from meshlab.commands.output import (
-    Json,
-    Verbose,
     ensure_writable,
     parse_duration_option,
     print_json,
@@ -29,31 +28,16 @@ if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model import Topology
 
-Kubeconfig = Annotated[
-    Path | None, typer.Option("--kubeconfig", metavar="FILE", help="default: $KUBECONFIG or ~/.kube/config")
-]
-FromCluster = Annotated[
-    str | None,
-    typer.Option(
-        "--from-cluster",
-        metavar="[CONTEXT]",
-        help="read the running cluster of a kubeconfig context; default: the current context",
-    ),
-]
-Timeout = Annotated[
-    str, typer.Option("--timeout", metavar="DURATION", help="how long to wait for the cluster")
-]
-
 
 def snapshot(
     output: Annotated[
         Path | None, typer.Option("-o", "--output", metavar="FILE", help="the zip to write")
     ] = None,
-    context: Annotated[str | None, typer.Option("--context", help="default: the current context")] = None,
+    context: Annotated[str | None, typer.Option(help="default: the current context")] = None,
     kubeconfig: Kubeconfig = None,
     talosconfig: Annotated[
         Path | None,
-        typer.Option("--talosconfig", metavar="FILE", help="also read Talos services and etcd members"),
+        typer.Option(metavar="FILE", help="also read Talos services and etcd members"),
     ] = None,
     timeout: Timeout = "2m",
     print_role: Annotated[

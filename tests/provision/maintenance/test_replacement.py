@@ -12,7 +12,7 @@ import meshlab
 from fakes.chain_objects import deploy
 from fakes.deployed_cluster import record_run
 from meshlab.api.provisioning.options import build_request
-from meshlab.commands.bringup.exact_commands import exact_refusals, fill_in_commands
+from meshlab.commands.bringup.plan_text import exact_refusals, fill_in_commands
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import dump

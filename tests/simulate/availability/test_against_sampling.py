@@ -15,8 +15,7 @@ from meshlab.model import Distribution, Reliability
 from meshlab.model.spec import reference
 from meshlab.simulate.availability import availability, structure
 from meshlab.simulate.availability.diagrams.compiler import compile_circuit
-from meshlab.simulate.availability.exact.evaluate import evaluate_probabilities
-from meshlab.simulate.availability.exact.mission import analyse_mission
+from meshlab.simulate.availability.exact.evaluate import analyse_mission, evaluate_probabilities
 from meshlab.simulate.availability.trees.formula import Works, all_of, any_of, at_least, to_failure_circuit
 from meshlab.simulate.availability.trees.rates import ComponentRates, collect_rates, to_unavailabilities
 

@@ -19,13 +19,11 @@ from meshlab.simulate.availability.diagrams.bdd import (
 )
 from meshlab.simulate.availability.diagrams.compiler import SolverLimits, compile_circuit
 from meshlab.simulate.availability.diagrams.cut_sets import minimal_cut_sets
-from meshlab.simulate.availability.diagrams.grouping import group_private_arguments
-from meshlab.simulate.availability.diagrams.modules import find_modules
+from meshlab.simulate.availability.diagrams.modules import find_modules, group_private_arguments
 from meshlab.simulate.availability.diagrams.ordering import propose_orders
 from meshlab.simulate.availability.exact.evaluate import evaluate_gradient, evaluate_probabilities
 from meshlab.simulate.availability.exact.importance import compute_importance, compute_shapley_values
-from meshlab.simulate.availability.trees.circuit import Circuit, CircuitBuilder
-from meshlab.simulate.availability.trees.simplify import simplify_circuit
+from meshlab.simulate.availability.trees.circuit import Circuit, CircuitBuilder, simplify_circuit
 
 PROBABILITIES = st.lists(st.floats(0.0, 1.0), min_size=5, max_size=5)
 FEW_EXAMPLES = settings(max_examples=60, deadline=None)

@@ -13,8 +13,11 @@ from meshlab.model import SERVICES, Distribution, Reliability, State, Topology, 
 from meshlab.model.spec import reference
 from meshlab.simulate.availability import availability, structure
 from meshlab.simulate.availability.diagrams.compiler import compile_circuit
-from meshlab.simulate.availability.exact.evaluate import evaluate_probabilities
-from meshlab.simulate.availability.exact.mission import analyse_mission, outages_per_second
+from meshlab.simulate.availability.exact.evaluate import (
+    analyse_mission,
+    evaluate_probabilities,
+    outages_per_second,
+)
 from meshlab.simulate.availability.trees.formula import (
     Formula,
     Works,

@@ -9,8 +9,8 @@ import pytest
 from meshlab.simulate.availability.chains.daily_cycle import DailyCycle
 from meshlab.simulate.paths.state import SettledState
 from meshlab.simulate.requests import dynamics
+from meshlab.simulate.requests.dynamics import MergedRouting, merge_equal_replicas
 from meshlab.simulate.requests.endpoints import UnnoticedInstant
-from meshlab.simulate.requests.merging import MergedRouting, merge_equal_replicas
 from meshlab.simulate.requests.model import ChainRequests, find_modelled_service
 from support.generated_designs import three_site_design
 

@@ -70,9 +70,8 @@ def iter_file_chunks(path: str | Path, limits: Limits, hint: str = "") -> Iterat
         )
         total_bytes = 0
         with closing(chunks):
-            for (
-                chunk
-            ) in chunks:  # A pipe has no size, and files in /proc can be longer than their reported one.
+            # A pipe has no size, and files in /proc can be longer than their reported one.
+            for chunk in chunks:
                 total_bytes += len(chunk)
                 if total_bytes > limits.size:
                     raise _make_size_error(name, limits, f"is larger than {humanize_bytes(limits.size)}")

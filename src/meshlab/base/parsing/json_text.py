@@ -67,9 +67,8 @@ def read_json_lines(
     """
     limits = JSON_LIMITS.with_env_overrides()
     file = str(path)
-    lines = (
-        read_bytes(path, JSON_LIMITS, hint).decode(errors="replace").split("\n")
-    )  # Logs often have invalid UTF-8.
+    # Logs often have invalid UTF-8.
+    lines = read_bytes(path, JSON_LIMITS, hint).decode(errors="replace").split("\n")
     for number, line in enumerate(lines, 1):
         if not line.strip():
             continue

@@ -133,10 +133,10 @@ def parse_table(
     _, headers = next(records)
     return _build_table(
         file,
-        headers=headers,
-        records=records,
-        columns=columns,
-        required=required,
+        headers,
+        records,
+        columns,
+        required,
         header_line=header_line,
         separator=separator,
         skipped=skipped,

@@ -12,15 +12,8 @@ import typer
 from meshlab.base.errors import InputError
 from meshlab.base.folders import add_files
 from meshlab.commands.bringup import options
-from meshlab.commands.output import (
-    Json,
-    Overwrite,
-    Spec,
-    TargetName,
-    load_topology,
-    print_notice,
-    print_result,
-)
+from meshlab.commands.options import Json, OutputFolder, Overwrite, Spec, TargetName
+from meshlab.commands.output import load_topology, print_notice, print_result
 
 if TYPE_CHECKING:
     from meshlab.live.secret import Secret
@@ -41,7 +34,7 @@ _BACKUP_FILE = Path("strongbox.backup")
 def credentials(
     spec: Spec,
     target: TargetName = "embedded",
-    output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("credentials"),
+    output: OutputFolder = Path("credentials"),
     shares: Annotated[
         bool, typer.Option("--shares", help="also write Vault's unseal keys and root token")
     ] = False,
@@ -103,9 +96,7 @@ def backup(
     context: options.KubeContext = None,
     snapshot: Annotated[
         str | None,
-        typer.Option(
-            "--snapshot", metavar="NAME", help="instead, export this Vault snapshot for Vault's own tools"
-        ),
+        typer.Option(metavar="NAME", help="instead, export this Vault snapshot for Vault's own tools"),
     ] = None,
 ) -> None:
     """Back up the cluster's secret store. Example: `meshlab backup cluster.yaml -o secrets.backup`

@@ -4,16 +4,8 @@ from dataclasses import replace
 
 from meshlab.base.environment.extras import require_modules
 from meshlab.commands.bringup import options
-from meshlab.commands.output import (
-    Json,
-    Spec,
-    TargetName,
-    Verbose,
-    load_topology,
-    print_result,
-    resolve_target,
-    show_activity,
-)
+from meshlab.commands.options import Json, Spec, TargetName, Verbose
+from meshlab.commands.output import load_topology, print_result, resolve_target, show_activity
 from meshlab.commands.screen import format_result
 from meshlab.commands.strict import Problems, Strict
 

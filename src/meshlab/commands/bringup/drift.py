@@ -5,18 +5,10 @@ import shlex
 from meshlab.base.environment.extras import require_modules
 from meshlab.commands.bringup import options
 from meshlab.commands.bringup.options import select_target
-from meshlab.commands.output import (
-    Json,
-    Spec,
-    TargetName,
-    Verbose,
-    load_topology,
-    print_result,
-    resolve_target,
-    show_activity,
-)
+from meshlab.commands.options import FromCluster, Json, Kubeconfig, Spec, TargetName, Verbose
+from meshlab.commands.output import load_topology, print_result, resolve_target, show_activity
 from meshlab.commands.screen import format_result
-from meshlab.commands.snapshot import FromCluster, Kubeconfig, read_state
+from meshlab.commands.snapshot import read_state
 from meshlab.commands.strict import Problems, Strict
 
 RESOURCES_TIMEOUT_S = 3600.0

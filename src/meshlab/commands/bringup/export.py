@@ -7,7 +7,8 @@ from typing import Annotated, Literal
 import typer
 
 from meshlab.base.messages.sanitize import join_names
-from meshlab.commands.output import Json, Overwrite, Spec, load_topology, print_notice, print_result
+from meshlab.commands.options import Json, OutputFolder, Overwrite, Spec
+from meshlab.commands.output import load_topology, print_notice, print_result
 
 
 def export(
@@ -16,7 +17,7 @@ def export(
         Literal["direct", "omni"] | None,
         typer.Option(help="configure machines directly or through Omni (default: omni if in the spec)"),
     ] = None,
-    output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("export"),
+    output: OutputFolder = Path("export"),
     as_json: Json = False,
     against: Annotated[
         Path | None,

@@ -1,28 +1,18 @@
 """The `media` command: write the boot media settings with which bare-metal machines join Omni."""
 
 from pathlib import Path
-from typing import Annotated
-
-import typer
 
 from meshlab.base.environment.extras import require_modules
 from meshlab.commands.bringup import options
 from meshlab.commands.bringup.plans import _execute_plan
-from meshlab.commands.output import (
-    Json,
-    Overwrite,
-    Spec,
-    TargetName,
-    load_topology,
-    print_result,
-    resolve_target,
-)
+from meshlab.commands.options import Json, OutputFolder, Overwrite, Spec, TargetName
+from meshlab.commands.output import load_topology, print_result, resolve_target
 
 
 def media(
     spec: Spec,
     target: TargetName = "embedded",
-    output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("media"),
+    output: OutputFolder = Path("media"),
     as_json: Json = False,
     approve: options.Approve = None,
     yes: options.Yes = False,

@@ -12,7 +12,8 @@ import typer
 
 from meshlab.base.errors import InputError
 from meshlab.commands.bringup import options
-from meshlab.commands.output import Json, Spec, TargetName, load_topology, print_result, show_activity
+from meshlab.commands.options import Json, Spec, TargetName
+from meshlab.commands.output import load_topology, print_result, show_activity
 
 
 def pause(

@@ -7,7 +7,9 @@ during the step.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.views.text_table import text_table
@@ -148,3 +150,26 @@ def _format_legend(rows: Sequence[dict[str, Any]]) -> list[str]:
     if any(row["irreversible"] for row in rows):
         lines.insert(0, "irreversible: the step cannot be undone")
     return lines
+
+
+def fill_in_commands(
+    text: str, spec: Path, target: str, kubeconfig: Path | None = None, context: str | None = None
+) -> str:
+    """Return the text with this spec and target in each ``meshlab apply SPEC``."""
+    from meshlab.model.worker_replacement import APPLY
+    from meshlab.provision.request import PlanRequest
+
+    command = PlanRequest().format_command(str(spec), target, kubeconfig=kubeconfig, context=context)
+    return text.replace(APPLY, command)
+
+
+@contextmanager
+def exact_refusals(fill_in: Callable[[str], str]) -> Iterator[None]:
+    """Pass the message of a plan that is refused through `fill_in`, a partial call of `fill_in_commands`."""
+    from meshlab.provision.plan.builder import CannotPlan
+
+    try:
+        yield
+    except CannotPlan as error:
+        error.args = (fill_in(str(error)),)
+        raise

@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import asdict, fields, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
 import typer
 
@@ -23,14 +23,10 @@ from meshlab.base.errors import InputError, MeshlabError
 from meshlab.base.folders import add_files
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.commands.bringup import options, plan_text
-from meshlab.commands.bringup.exact_commands import exact_refusals, fill_in_commands
+from meshlab.commands.bringup.plan_text import exact_refusals, fill_in_commands
 from meshlab.commands.bringup.problems import find_plan_problems, find_run_problems
+from meshlab.commands.options import Json, Overwrite, Spec, TargetName, Verbose
 from meshlab.commands.output import (
-    Json,
-    Overwrite,
-    Spec,
-    TargetName,
-    Verbose,
     ensure_writable,
     load_topology,
     print_notice,
@@ -49,6 +45,15 @@ if TYPE_CHECKING:
     from meshlab.provision.request import PlanRequest
     from meshlab.provision.run.attach import RunHandle
     from meshlab.provision.run.start import PauseOptions
+
+
+class _RunControls(NamedTuple):
+    """The options of `apply` and `destroy` that steer a run."""
+
+    override: str | None = None
+    pause: PauseOptions | None = None
+    verbose: bool = False
+    skip_checks: Sequence[str] | None = None
 
 
 def plan(
@@ -78,9 +83,7 @@ def plan(
     output: Annotated[
         Path | None, typer.Option("--output", "-o", help="file for the plan; with --policy, a directory")
     ] = None,
-    graph: Annotated[
-        Path | None, typer.Option("--graph", help="write the step dependency graph as a PNG")
-    ] = None,
+    graph: Annotated[Path | None, typer.Option(help="write the step dependency graph as a PNG")] = None,
     policy: Annotated[
         bool, typer.Option("--policy", help="show only the IAM, RBAC and Vault policies that the plan needs")
     ] = False,
@@ -294,19 +297,10 @@ def apply(
         topology = with_running_versions(topology, live_target)
         run_plan = request.plan(topology, live_target, mode)
     notices = list(map(fill_in, format_approval_notices(run_plan, topology)))
-    pause_options = PauseOptions(until, step, pause_before_irreversible)
-    run = _execute_plan(
-        run_plan,
-        topology,
-        live_target,
-        approve,
-        yes,
-        override,
-        pause_options,
-        verbose,
-        skip_check or (),
-        notices,
+    controls = _RunControls(
+        override, PauseOptions(until, step, pause_before_irreversible), verbose, skip_check
     )
+    run = _execute_plan(run_plan, topology, live_target, approve, yes, controls, notices)
     verification = format_verdict(run.results())
     message = f"{run.plan.title}: done, {len(run.plan)} steps"
     if verification:
@@ -369,19 +363,10 @@ def destroy(
         run_plan = request.plan(topology, live_target, mode)
     notices = format_approval_notices(run_plan, topology) if is_workloads_plan(run_plan) else []
     notices += format_destroy_notices(run_plan, request.leave_out)
-    pause_options = PauseOptions(until, step, pause_before_irreversible)
-    run = _execute_plan(
-        run_plan,
-        topology,
-        live_target,
-        approve,
-        yes,
-        override,
-        pause_options,
-        verbose,
-        skip_check or (),
-        notices,
+    controls = _RunControls(
+        override, PauseOptions(until, step, pause_before_irreversible), verbose, skip_check
     )
+    run = _execute_plan(run_plan, topology, live_target, approve, yes, controls, notices)
     subject = "workloads" if is_workloads_plan(run_plan) else "cluster"
     lines = [
         "done: AWS resources deleted" if aws_only else f"done: {subject} destroyed",
@@ -407,7 +392,10 @@ def bring_up(spec: Path, target: Target, verbose: bool = False) -> RunHandle:
     from meshlab.provision.run.kept_versions import with_running_versions
 
     topology = with_running_versions(load_topology(spec), target)
-    return _execute_plan(plan_bringup(topology, target), topology, target, None, yes=True, verbose=verbose)
+    controls = _RunControls(verbose=verbose)
+    return _execute_plan(
+        plan_bringup(topology, target), topology, target, None, True, _RunControls(verbose=verbose)
+    )
 
 
 def _build_plan_document(run_plan: Plan, rows: list[dict[str, Any]], *, is_preview: bool) -> dict[str, Any]:
@@ -471,10 +459,7 @@ def _execute_plan(
     target: Target,
     given_phrase: str | None,
     yes: bool,
-    override: str | None = None,
-    pause_options: PauseOptions | None = None,
-    verbose: bool = False,
-    skip_checks: Sequence[str] = (),
+    controls: _RunControls = _RunControls(),
     notices: Sequence[str] = (),
 ) -> RunHandle:
     """Show the changes and `notices`, get approval from ``--approve``, ``--yes`` or a prompt, and run the plan."""
@@ -502,14 +487,14 @@ def _execute_plan(
             target,
             lambda phrase: _ask_for_approval(target, yes, phrase),
             print_notice,
-            override=override,
+            override=controls.override,
             show_verdicts=lambda verdicts: print_lines(
                 *format_verdicts(verdicts), *format_cautions(run_plan)
             ),
-            pause_options=pause_options,
-            draw_status=None if verbose else update_status_line,
+            pause_options=controls.pause,
+            draw_status=None if controls.verbose else update_status_line,
             offered_phrase=given_phrase,
-            skip_checks=skip_checks,
+            skip_checks=controls.skip_checks or (),
             show_activity=show_activity,
         )
     finally:  # A run that fails may also have created keys.

@@ -17,18 +17,10 @@ from meshlab.base.environment.extras import require_modules
 from meshlab.base.errors import InputError
 from meshlab.commands.bringup.options import select_target
 from meshlab.commands.bringup.problems import find_status_problems
-from meshlab.commands.output import (
-    Json,
-    Spec,
-    TargetName,
-    Verbose,
-    load_topology,
-    print_notice,
-    print_result,
-    show_activity,
-)
+from meshlab.commands.options import FromCluster, Json, Kubeconfig, Spec, TargetName, Verbose
+from meshlab.commands.output import load_topology, print_notice, print_result, show_activity
 from meshlab.commands.screen import MIN_ROWS, format_result
-from meshlab.commands.snapshot import FromCluster, Kubeconfig, read_state
+from meshlab.commands.snapshot import read_state
 from meshlab.commands.strict import Strict
 
 if TYPE_CHECKING:

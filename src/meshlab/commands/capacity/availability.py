@@ -14,11 +14,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from meshlab.base.errors import InputError
+from meshlab.commands.options import Json, Seed, Spec, Verbose
 from meshlab.commands.output import (
-    Json,
-    Seed,
-    Spec,
-    Verbose,
     errors_as_options,
     load_topology,
     parse_duration_option,
@@ -46,7 +43,7 @@ def availability(
     files: Annotated[
         list[Path] | None, typer.Argument(metavar="FILE", help="further specs to compare with --objective")
     ] = None,
-    service: Annotated[str | None, typer.Option("--service", help="analyse one service in detail")] = None,
+    service: Annotated[str | None, typer.Option(help="analyse one service in detail")] = None,
     objective: Annotated[
         str | None,
         typer.Option(metavar="SHARE", help="compute the chance of missing this monthly availability (99.9%)"),

@@ -6,32 +6,22 @@ import typer
 
 from meshlab.base.errors import InputError
 from meshlab.commands.capacity.inputs import Growth, Prices, Usage
-from meshlab.commands.output import (
-    Json,
-    Samples,
-    Seed,
-    Sources,
-    Spec,
-    Verbose,
-    errors_as_options,
-    load_topology,
-    print_result,
-    show_activity,
-)
+from meshlab.commands.options import Json, Samples, Seed, Sources, Spec, Verbose
+from meshlab.commands.output import errors_as_options, load_topology, print_result, show_activity
 from meshlab.commands.screen import format_result
 from meshlab.views.text_table import text_table
 
 
 def cost(
     spec: Spec,
-    by: Annotated[str, typer.Option("--by", help="item, namespace or workload")] = "item",
+    by: Annotated[str, typer.Option(help="item, namespace or workload")] = "item",
     usage: Usage = None,
     prices: Prices = None,
     growth: Growth = None,
     live: Annotated[
         bool, typer.Option("--live-prices", help="fetch instance and disk prices from the AWS Pricing API")
     ] = False,
-    profile: Annotated[str, typer.Option("--profile", help="AWS profile for --live-prices")] = "",
+    profile: Annotated[str, typer.Option(help="AWS profile for --live-prices")] = "",
     samples: Samples = 20_000,
     seed: Seed = 0,
     sources: Sources = False,

@@ -9,7 +9,8 @@ from typing import Annotated
 import typer
 
 from meshlab.commands.capacity import inputs, search
-from meshlab.commands.output import Json, Seed, Spec, Verbose, load_topology, print_json, print_text
+from meshlab.commands.options import Json, Seed, Spec, Verbose
+from meshlab.commands.output import load_topology, print_json, print_text
 from meshlab.commands.screen import format_result
 
 

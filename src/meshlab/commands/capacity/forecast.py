@@ -11,12 +11,8 @@ import typer
 
 from meshlab.base.errors import InputError
 from meshlab.commands.capacity import inputs, search
+from meshlab.commands.options import Json, Samples, Seed, Spec, Verbose
 from meshlab.commands.output import (
-    Json,
-    Samples,
-    Seed,
-    Spec,
-    Verbose,
     check_plot_file,
     errors_as_options,
     load_topology,
@@ -43,7 +39,7 @@ def capacity(
     growth: inputs.Growth = None,
     requirements: inputs.Requirements = None,
     plot: Annotated[
-        Path | None, typer.Option("--plot", metavar="FILE", help="save the forecast as PNG, SVG or PDF")
+        Path | None, typer.Option(metavar="FILE", help="save the forecast as PNG, SVG or PDF")
     ] = None,
     samples: Samples = 20_000,
     seed: Seed = 0,

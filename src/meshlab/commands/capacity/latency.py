@@ -10,11 +10,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from meshlab.base.errors import InputError
+from meshlab.commands.options import Json, Seed, Spec, Verbose
 from meshlab.commands.output import (
-    Json,
-    Seed,
-    Spec,
-    Verbose,
     check_plot_file,
     errors_as_options,
     load_topology,
@@ -34,41 +31,37 @@ if TYPE_CHECKING:
 
 def latency(
     spec: Spec,
-    request: Annotated[
-        str, typer.Option("--request", help="one request type, or a workload with needs")
-    ] = "",
+    request: Annotated[str, typer.Option(help="one request type, or a workload with needs")] = "",
     between: Annotated[
-        str, typer.Option("--between", metavar="A,B", help="a round trip between two machines or workloads")
+        str, typer.Option(metavar="A,B", help="a round trip between two machines or workloads")
     ] = "",
     load: Annotated[
         float | None,
-        typer.Option("--load", min=0, help="requests per second; default: a chain's peak, else idle"),
+        typer.Option(min=0, help="requests per second; default: a chain's peak, else idle"),
     ] = None,
     payload: Annotated[
         str,
-        typer.Option("--payload", metavar="SIZE", help="size of each message, or REQUEST,RESPONSE: 1KB,5MB"),
+        typer.Option(metavar="SIZE", help="size of each message, or REQUEST,RESPONSE: 1KB,5MB"),
     ] = "",
-    timeout: Annotated[str, typer.Option("--timeout", help="the client's timeout, e.g. 5s")] = "",
+    timeout: Annotated[str, typer.Option(help="the client's timeout, e.g. 5s")] = "",
     without: Annotated[
         list[str] | None,
-        typer.Option("--without", metavar="NAMES", help="comma-separated components to treat as down"),
+        typer.Option(metavar="NAMES", help="comma-separated components to treat as down"),
     ] = None,
     control_plane_rtt: Annotated[
-        str, typer.Option("--control-plane-rtt", help="assumed RTT between control-plane nodes, e.g. 90ms")
+        str, typer.Option(help="assumed RTT between control-plane nodes, e.g. 90ms")
     ] = "",
     worker_rtt: Annotated[
-        str, typer.Option("--worker-rtt", help="assumed RTT from workers to the control plane, e.g. 90ms")
+        str, typer.Option(help="assumed RTT from workers to the control plane, e.g. 90ms")
     ] = "",
     relay: Annotated[
         bool, typer.Option("--relay", help="assume that nodes relay around failed links (KubeSpan does not)")
     ] = False,
     scenario: Annotated[
-        str, typer.Option("--scenario", help="show one request over time, through a scenario name or file")
+        str, typer.Option(help="show one request over time, through a scenario name or file")
     ] = "",
-    replicates: Annotated[int, typer.Option("--replicates", min=1, help="runs of the scenario")] = 10,
-    plot: Annotated[
-        Path | None, typer.Option("--plot", metavar="FILE", help="write a PNG, SVG or PDF chart")
-    ] = None,
+    replicates: Annotated[int, typer.Option(min=1, help="runs of the scenario")] = 10,
+    plot: Annotated[Path | None, typer.Option(metavar="FILE", help="write a PNG, SVG or PDF chart")] = None,
     samples: Annotated[
         int | None,
         typer.Option(min=100, help="number of Monte Carlo samples; default: 20000, or 4000 for a chain"),
@@ -77,7 +70,7 @@ def latency(
     as_json: Json = False,
     verbose: Verbose = False,
     origin: Annotated[
-        str, typer.Option("--origin", help="who sends the request: a group of users, a site or a machine")
+        str, typer.Option(help="who sends the request: a group of users, a site or a machine")
     ] = "",
 ) -> None:
     """Estimate request latency. Example: `meshlab latency cluster.yaml --request api-write`"""

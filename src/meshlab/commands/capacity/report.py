@@ -8,13 +8,8 @@ import typer
 from meshlab.base.environment.clock import today
 from meshlab.base.errors import InputError, Problem
 from meshlab.commands.capacity import inputs, search
+from meshlab.commands.options import Json, Overwrite, Samples, Seed, Spec, Verbose
 from meshlab.commands.output import (
-    Json,
-    Overwrite,
-    Samples,
-    Seed,
-    Spec,
-    Verbose,
     ensure_writable,
     errors_as_options,
     load_topology,
@@ -30,13 +25,11 @@ def report(
     output: Annotated[
         Path, typer.Option("-o", "--output", help="plan.html (self-contained) or plan.md (with image files)")
     ],
-    horizon: Annotated[str, typer.Option("--horizon", help="planning period, such as 24mo or 3y")] = "24mo",
-    growth: Annotated[
-        float, typer.Option("--growth", min=0, help="multiplier for the default data growth rates")
-    ] = 1,
+    horizon: Annotated[str, typer.Option(help="planning period, such as 24mo or 3y")] = "24mo",
+    growth: Annotated[float, typer.Option(min=0, help="multiplier for the default data growth rates")] = 1,
     load: search.Load = 0,
     against: Annotated[
-        list[Path] | None, typer.Option("--against", help="another spec to compare with (repeatable)")
+        list[Path] | None, typer.Option(help="another spec to compare with (repeatable)")
     ] = None,
     vary: search.Vary = None,
     budget: search.Budget = None,
@@ -46,12 +39,12 @@ def report(
     on: search.ReferenceDate = None,
     samples: Samples = 20_000,
     seed: Seed = 0,
-    author: Annotated[str, typer.Option("--author", help="author shown in the report's header")] = "",
+    author: Annotated[str, typer.Option(help="author shown in the report's header")] = "",
     as_json: Json = False,
     prices: inputs.Prices = None,
     growth_table: Annotated[
         Path | None,
-        typer.Option("--growth-table", metavar="FILE", help="CSV of your data sizes and growth rates"),
+        typer.Option(metavar="FILE", help="CSV of your data sizes and growth rates"),
     ] = None,
     requirements: inputs.Requirements = None,
     usage: inputs.Usage = None,

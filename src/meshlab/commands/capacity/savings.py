@@ -6,15 +6,8 @@ from typing import Annotated
 import typer
 
 from meshlab.commands.capacity import inputs, search
-from meshlab.commands.output import (
-    Json,
-    Spec,
-    Verbose,
-    load_topology,
-    parse_duration_option,
-    print_result,
-    progress_bar,
-)
+from meshlab.commands.options import Json, Spec, Verbose
+from meshlab.commands.output import load_topology, parse_duration_option, print_result, progress_bar
 from meshlab.commands.screen import format_result
 
 
@@ -25,15 +18,13 @@ def rightsize(
     headers: inputs.Headers = None,
     selector: inputs.Selector = "",
     history: inputs.History = "30d",
-    horizon: Annotated[
-        str, typer.Option("--horizon", help="how long the smaller cluster must keep N+1")
-    ] = "90d",
+    horizon: Annotated[str, typer.Option(help="how long the smaller cluster must keep N+1")] = "90d",
     on: search.ReferenceDate = None,
     prices: inputs.Prices = None,
     growth: inputs.Growth = None,
     patches: Annotated[
         Path | None,
-        typer.Option("--patches", metavar="DIR", help="write the new requests as Kubernetes patches"),
+        typer.Option(metavar="DIR", help="write the new requests as Kubernetes patches"),
     ] = None,
     as_json: Json = False,
     verbose: Verbose = False,

@@ -10,10 +10,8 @@ import typer
 
 from meshlab.base.errors import InputError
 from meshlab.base.messages.suggestions import suggest_names
+from meshlab.commands.options import Json, Spec, Verbose
 from meshlab.commands.output import (
-    Json,
-    Spec,
-    Verbose,
     errors_as_options,
     load_topology,
     parse_duration_option,
@@ -35,14 +33,11 @@ def advise(
     spec: Spec,
     down: Annotated[
         list[str] | None,
-        typer.Option(
-            "--down", metavar="NAMES", help="comma-separated components that are down: master-2,us-east-1a"
-        ),
+        typer.Option(metavar="NAMES", help="comma-separated components that are down: master-2,us-east-1a"),
     ] = None,
     state: Annotated[
         list[str] | None,
         typer.Option(
-            "--state",
             help="running but unhealthy machines, as comma-separated NAME=STATE. States: sealed, removed, learner,"
             " nospace, diskless, stalled (disks), no-etcd, idle-etcd (not participating), no-vault,"
             " no-kubelet, zombie-voters (etcd lists removed members). Also vault=sealed (all pods) and"
@@ -51,11 +46,11 @@ def advise(
     ] = None,
     incident: Annotated[
         Path | None,
-        typer.Option("--incident", help="use the final state recorded in this incident directory"),
+        typer.Option(help="use the final state recorded in this incident directory"),
     ] = None,
     target: Annotated[
         str | None,
-        typer.Option("--target", help="probe the current state: `embedded`, `live` or a target file"),
+        typer.Option(help="probe the current state: `embedded`, `live` or a target file"),
     ] = None,
     seconds: Annotated[
         str,
@@ -71,7 +66,7 @@ def advise(
     from meshlab.api.analysis.advice import RecoveryOptions
     from meshlab.api.analysis.failures import SteadyState, resolve_failure_targets
     from meshlab.api.result import as_warnings
-    from meshlab.commands.bringup.exact_commands import fill_in_commands
+    from meshlab.commands.bringup.plan_text import fill_in_commands
     from meshlab.incident.advise.condition import ClusterCondition
 
     if incident and target:

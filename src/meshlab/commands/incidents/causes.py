@@ -19,15 +19,8 @@ from meshlab.commands.incidents.evidence import (
     select_episode,
     temporary_folder,
 )
-from meshlab.commands.output import (
-    Json,
-    Overwrite,
-    Seed,
-    ensure_writable,
-    load_topology,
-    print_notice,
-    show_activity,
-)
+from meshlab.commands.options import Json, Overwrite, Seed
+from meshlab.commands.output import ensure_writable, load_topology, print_notice, show_activity
 
 if TYPE_CHECKING:
     from meshlab.incident.record import Incident
@@ -42,13 +35,11 @@ def explain(
             metavar="FOLDER", help="incident directory from `observe` or `ingest`, a snapshot or a statement"
         ),
     ],
-    report: Annotated[
-        Path | None, typer.Option("--report", help="write the post-mortem, in HTML and Markdown")
-    ] = None,
+    report: Annotated[Path | None, typer.Option(help="write the post-mortem, in HTML and Markdown")] = None,
     seed: Seed = 0,
     every: Annotated[bool, typer.Option("--all", help="list all candidate causes")] = False,
     spec: Annotated[
-        Path | None, typer.Option("--spec", help="cluster spec, for a statement or for only probe samples")
+        Path | None, typer.Option(help="cluster spec, for a statement or for only probe samples")
     ] = None,
     at: At = "",
     episode: Episode = None,

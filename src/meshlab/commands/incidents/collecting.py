@@ -17,17 +17,9 @@ from meshlab.base.folders import hold_folder, stage_folder
 from meshlab.base.messages.sanitize import format_count, join_truncated
 from meshlab.base.units import humanize_bytes
 from meshlab.commands.capacity.inputs import Headers, Selector, build_prometheus_client
-from meshlab.commands.incidents.times import parse_time_option
-from meshlab.commands.output import (
-    Json,
-    Spec,
-    TargetName,
-    Verbose,
-    load_topology,
-    print_result,
-    resolve_target,
-    show_activity,
-)
+from meshlab.commands.incidents.evidence import parse_time_option
+from meshlab.commands.options import Json, OutputFolder, Spec, TargetName, Verbose
+from meshlab.commands.output import load_topology, print_result, resolve_target, show_activity
 from meshlab.commands.screen import format_screen
 
 if TYPE_CHECKING:
@@ -38,15 +30,11 @@ def collect(
     spec: Spec,
     since: Annotated[
         str,
-        typer.Option(
-            "--since", metavar="TIME", help="period to collect: 2h, 90m, or a time: 2026-11-28T03:00:00Z"
-        ),
+        typer.Option(metavar="TIME", help="period to collect: 2h, 90m, or a time: 2026-11-28T03:00:00Z"),
     ] = "2h",
-    output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("bundle"),
+    output: OutputFolder = Path("bundle"),
     target: TargetName = "embedded",
-    prometheus: Annotated[
-        str, typer.Option("--prometheus", metavar="URL", help="Prometheus server to query")
-    ] = "",
+    prometheus: Annotated[str, typer.Option(metavar="URL", help="Prometheus server to query")] = "",
     headers: Headers = None,
     selector: Selector = "",
     local_files: Annotated[

@@ -1,7 +1,8 @@
-"""The `incident cause` command, with which the operator confirms, rejects or writes the cause."""
+"""The `incident cause` and `incident edit` commands, with which the team corrects and finishes the report."""
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -9,35 +10,35 @@ import typer
 
 from meshlab.base.errors import InputError
 from meshlab.base.messages.sanitize import sanitize_text
+from meshlab.base.parsing import parse_yaml
 from meshlab.commands.incidents.evidence import Episode, Folder
-from meshlab.commands.output import Json, errors_as_options, print_result
+from meshlab.commands.options import Json
+from meshlab.commands.output import errors_as_options, print_result
 
 if TYPE_CHECKING:
     from meshlab.api.incidents.incident import Incident
 
 MAX_LISTED_CAUSES = 8
 MAX_LISTED_LINES = 5
+MAX_LISTED_EVENTS, MAX_WIDTH = 16, 116
+_EVENT_PATTERN = re.compile(r"\s*((?:\d{4}-\d\d-\d\d[T ])?\d\d?:[\d:.Z+-]+)[ =]+(.+)", re.DOTALL)
 
 
 def cause(
     folder: Folder,
-    confirm: Annotated[
-        int | None, typer.Option("--confirm", metavar="RANK", min=1, help="confirm a ranked cause")
-    ] = None,
+    confirm: Annotated[int | None, typer.Option(metavar="RANK", min=1, help="confirm a ranked cause")] = None,
     reject: Annotated[
         list[int] | None,
-        typer.Option("--reject", metavar="RANK", min=1, help="reject a ranked cause (repeatable)"),
+        typer.Option(metavar="RANK", min=1, help="reject a ranked cause (repeatable)"),
     ] = None,
-    text: Annotated[str | None, typer.Option("--text", help="the cause in your own words")] = None,
+    text: Annotated[str | None, typer.Option(help="the cause in your own words")] = None,
     fault: Annotated[
         str | None,
-        typer.Option("--fault", metavar="KIND=PART", help="confirm a fault of the catalog, or `nothing`"),
+        typer.Option(metavar="KIND=PART", help="confirm a fault of the catalog, or `nothing`"),
     ] = None,
     evidence: Annotated[
         list[str] | None,
-        typer.Option(
-            "--evidence", metavar="FILE:LINE", help="cite this line or FIRST-LAST range (repeatable)"
-        ),
+        typer.Option(metavar="FILE:LINE", help="cite this line or FIRST-LAST range (repeatable)"),
     ] = None,
     actions: Annotated[
         list[str] | None, typer.Option("--action", help="a follow-up action of your own (repeatable)")
@@ -148,3 +149,116 @@ def _format_causes(document: dict[str, Any]) -> list[str]:
     lines += [] if causes else ["write the cause with --text"]
     lines += [f"rejected: {name}" for name in document["rejected"]]
     return lines + [f"action: {action}" for action in document["actions"]]
+
+
+def edit(
+    folder: Folder,
+    title: Annotated[str | None, typer.Option(help="the title of the report")] = None,
+    owner: Annotated[str | None, typer.Option(help="who owns the post-mortem")] = None,
+    trigger: Annotated[str | None, typer.Option(help="what set the incident off")] = None,
+    resolution: Annotated[str | None, typer.Option(help="what ended it")] = None,
+    impact: Annotated[str | None, typer.Option(help="the effect on customers")] = None,
+    events: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--event", metavar="'TIME TEXT'", help="add to the timeline: '03:15 Paged' (UTC; repeatable)"
+        ),
+    ] = None,
+    removals: Annotated[
+        list[str] | None,
+        typer.Option("--remove-event", metavar="ENTRY", help="remove by number, time or words (repeatable)"),
+    ] = None,
+    episode: Episode = None,
+    as_json: Json = False,
+    removed_actions: Annotated[
+        list[str] | None,
+        typer.Option("--remove-action", metavar="WORDS", help="remove an action by its words (repeatable)"),
+    ] = None,
+    first_actions: Annotated[
+        list[str] | None,
+        typer.Option("--first-action", metavar="WORDS", help="list these actions first (repeatable)"),
+    ] = None,
+    period: Annotated[
+        tuple[str, str] | None,
+        typer.Option(metavar="START END", help="state the period (UTC unless it has a zone)"),
+    ] = None,
+    faults: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--fault", metavar="YAML", help="state a fault: 'at: 09:02, fail: dc-1, for: 2h' (repeatable)"
+        ),
+    ] = None,
+    notes: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="add a timeline in Markdown or plain text")
+    ] = None,
+    statement: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="apply a statement; see `triage --propose`"),
+    ] = None,
+) -> None:
+    """State the period and faults, and finish the report. Example: `meshlab incident edit incident --owner Platform`
+
+    Without options, list them. An empty text removes a detail, and `incident cause --reset` discards all edits.
+    """
+    from meshlab.api.incidents.loading import load_incident
+
+    require_incident_folder(folder)
+    details = {"title": title, "owner": owner, "trigger": trigger, "resolution": resolution, "impact": impact}
+    options = {name: f"--{name}" for name in (*details, "episode")}
+    options |= dict.fromkeys(("start", "end"), "--period") | dict.fromkeys(
+        ("faults", "at", "until"), "--fault"
+    )
+    # Numbers refer to the listing that the user saw, so the highest is removed first.
+    numbers = sorted({int(entry) for entry in removals or () if entry.isdecimal()}, reverse=True)
+    references: list[int | str] = [*numbers, *(entry for entry in removals or () if not entry.isdecimal())]
+    with errors_as_options(**options, time="--event", text="--event", event="--remove-event"):
+        loaded = load_incident(folder)
+        edited = incident = loaded.select(episode) if episode else loaded
+        for reference in references:
+            edited = edited.without_event(reference)
+        if statement:
+            edited = edited.with_statement(statement)
+        if period:
+            edited = edited.with_period(*period)
+        if faults:
+            entries = (text if text.lstrip().startswith("{") else f"{{{text}}}" for text in faults)
+            edited = edited.with_faults([parse_yaml(entry, "--fault") for entry in entries])
+        if notes:
+            edited = edited.with_notes(notes)
+        if first_actions:
+            edited = edited.with_action_order(*first_actions)
+        if removed_actions:
+            edited = edited.without_action(*removed_actions)
+        for event in events or ():
+            if not (match := _EVENT_PATTERN.fullmatch(event)):
+                raise InputError.single(
+                    "--event", "needs a time and a text", "for example '03:15 On-call paged'"
+                )
+            edited = edited.with_event(match[1], match[2])
+        if any(text is not None for text in details.values()):
+            edited = edited.with_details(**details)
+    if edited is not incident:
+        edited.save(folder)
+    timeline = [
+        {"entry": number, **row, "time": row["time"].isoformat()}
+        for number, row in edited.timeline().to_dict("index").items()
+    ]
+    lines = _format_report(edited.details, timeline, is_saved=edited is not incident)
+    hint = f"write the report: meshlab incident {folder} --report report.html"
+    print_result({**edited.details, "timeline": timeline}, as_json, "\n".join([*lines, hint]))
+
+
+def _format_report(details: dict[str, str], timeline: list[dict[Any, Any]], *, is_saved: bool) -> list[str]:
+    from meshlab.incident.detect.formatting import join_names, shorten_text
+
+    missing = join_names(name for name, text in details.items() if not text)
+    status = f"Not written yet: {missing}." if missing else "All details are written."
+    lines = [f"Saved. {status}" if is_saved else status]
+    lines += [f"{name}: {text}" for name, text in details.items() if text]
+    lines += [
+        f"{row['entry']}. {row['time'][:19].replace('T', ' ')} {row['label']}: {row['description']}"
+        for row in timeline[:MAX_LISTED_EVENTS]
+    ]
+    if len(timeline) > MAX_LISTED_EVENTS:
+        lines.append(f"{len(timeline) - MAX_LISTED_EVENTS} more: see --json")
+    return [shorten_text(line, MAX_WIDTH) for line in lines]

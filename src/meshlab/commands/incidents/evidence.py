@@ -6,8 +6,10 @@ The diagnosis splits the logs into "episodes", periods of related symptoms, and 
 from __future__ import annotations
 
 import json
+import math
 import signal
 import sys
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import datetime
@@ -20,15 +22,9 @@ import typer
 
 from meshlab.base.errors import InputError
 from meshlab.base.messages.sanitize import sanitize_text
-from meshlab.commands.incidents.times import parse_time_option, parse_time_window
-from meshlab.commands.output import (
-    Json,
-    Overwrite,
-    load_topology,
-    print_notice,
-    progress_bar,
-)
-from meshlab.commands.snapshot import FromCluster, Kubeconfig, Timeout, bind_context, parse_timeout
+from meshlab.commands.options import FromCluster, Json, Kubeconfig, OutputFolder, Overwrite, Timeout
+from meshlab.commands.output import load_topology, print_notice, progress_bar
+from meshlab.commands.snapshot import bind_context, parse_timeout
 from meshlab.commands.strict import Problems, Strict
 
 if TYPE_CHECKING:
@@ -95,27 +91,21 @@ def triage(
     kubeconfig: Kubeconfig = None,
     talosconfig: Annotated[
         Path | None,
-        typer.Option(
-            "--talosconfig", metavar="FILE", help="with --from-cluster: also read Talos and its logs"
-        ),
+        typer.Option(metavar="FILE", help="with --from-cluster: also read Talos and its logs"),
     ] = None,
     timeout: Timeout = "2m",
     about: Annotated[
         str | None,
-        typer.Option("--about", metavar="NAME", help="diagnose only a namespace or object: shop, shop/api"),
+        typer.Option(metavar="NAME", help="diagnose only a namespace or object: shop, shop/api"),
     ] = None,
     baseline: Baseline = None,
     alert: Annotated[
         Path | None,
-        typer.Option(
-            "--alert", metavar="FILE", help="start from an alert: Alertmanager's or Prometheus's JSON"
-        ),
+        typer.Option(metavar="FILE", help="start from an alert: Alertmanager's or Prometheus's JSON"),
     ] = None,
     prometheus: Annotated[
         str | None,
-        typer.Option(
-            "--prometheus", metavar="URL", help="with --from-cluster: use this server, not the cluster's"
-        ),
+        typer.Option(metavar="URL", help="with --from-cluster: use this server, not the cluster's"),
     ] = None,
     propose: Annotated[
         bool, typer.Option("--propose", help="print a first statement of the incident, to correct and keep")
@@ -261,7 +251,7 @@ def open_masked(folder: Path) -> Iterator[Path]:
 
 def ingest(
     paths: Paths,
-    output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("incident"),
+    output: OutputFolder = Path("incident"),
     spec: OptionalSpec = None,
     given: NameMappings = None,
     zone: Zone = "",
@@ -369,3 +359,39 @@ def _parse_name_mappings(mappings: Sequence[str]) -> dict[str, str]:
                 "--map", f"invalid mapping {name + separator + machine!r}", "NAME=MACHINE"
             )
     return {name: machine for name, _, machine in pairs}
+
+
+def parse_time_option(option: str, text: str, *, from_logs: bool = False) -> float:
+    """Return the Unix time of a timestamp, or of a duration before now.
+
+    Set `from_logs` for a time that the user copies from meshlab's output. It may then omit the zone, which
+    means UTC, and may lie in the future, because a machine's clock can be wrong.
+    """
+    from meshlab.base.units import UnitError, parse_with_unit
+    from meshlab.incident.parse.timestamps import parse_go_timestamp
+
+    hint = "for example 2h, 90m, or 2026-11-28T03:00:00Z"
+    now = time.time()
+    try:
+        ago_s = parse_with_unit(text, "duration")
+        if ago_s <= 0:
+            raise InputError.single(option, f"must be a positive duration, got {text}", hint)
+        return now - ago_s
+    except UnitError:
+        timestamp = parse_go_timestamp(text)
+    if timestamp is None:
+        raise InputError.single(option, f"{text!r} is not a duration or timestamp", hint)
+    if timestamp.lacks and not from_logs:
+        raise InputError.single(option, f"{text!r} has no time zone", hint)
+    if timestamp.seconds > now and not from_logs:
+        raise InputError.single(option, f"{text} is in the future", hint)
+    return timestamp.seconds
+
+
+def parse_time_window(since: str, until: str) -> tuple[float, float]:
+    """Return ``--since`` and ``--until`` as Unix times. An omitted bound is infinite."""
+    begin = parse_time_option("--since", since) if since else -math.inf
+    end = parse_time_option("--until", until) if until else math.inf
+    if end <= begin:
+        raise InputError.single("--until", f"{until} is not after {since}", "--since must be earlier")
+    return begin, end

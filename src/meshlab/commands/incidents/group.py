@@ -10,7 +10,6 @@ from meshlab.commands.incidents import (
     causes,
     collecting,
     corrections,
-    editing,
     evidence,
     regression_cases,
     serving,
@@ -45,7 +44,7 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
         DEFAULT_COMMAND: causes.explain,
         "events": evidence.events,
         "cause": corrections.cause,
-        "edit": editing.edit,
+        "edit": corrections.edit,
     },
     "Use a saved incident": {
         "serve": serving.serve,

@@ -11,7 +11,8 @@ import typer
 from meshlab.base.errors import CheckFailed, InputError
 from meshlab.base.messages.sanitize import format_count
 from meshlab.commands.incidents.evidence import Folder
-from meshlab.commands.output import Json, Overwrite, print_result, progress_bar
+from meshlab.commands.options import Json, Overwrite
+from meshlab.commands.output import print_result, progress_bar
 from meshlab.views.text_table import text_table
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ import typer
 from meshlab.base.environment.extras import require_modules, require_posix
 from meshlab.base.errors import InputError
 from meshlab.commands import ctrl_c
-from meshlab.commands.incidents.evidence import open_masked
+from meshlab.commands.incidents.evidence import Folder, open_masked
 from meshlab.commands.output import ensure_writable, print_notice
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def serve(
-    folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="incident directory")],
+    folder: Folder,
     output: Annotated[
         Path, typer.Option("--output", "-o", help="kubeconfig to write; deleted on exit")
     ] = Path("incident-kubeconfig"),

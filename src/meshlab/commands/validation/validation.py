@@ -11,16 +11,8 @@ import typer
 
 from meshlab.base.environment.extras import require_posix
 from meshlab.commands import ctrl_c
-from meshlab.commands.output import (
-    Json,
-    Seed,
-    Verbose,
-    ensure_writable,
-    print_notice,
-    print_result,
-    show_activity,
-    write_output,
-)
+from meshlab.commands.options import Json, Seed, Verbose
+from meshlab.commands.output import ensure_writable, print_notice, print_result, show_activity, write_output
 from meshlab.commands.screen import format_screen
 
 if TYPE_CHECKING:

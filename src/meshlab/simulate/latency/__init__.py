@@ -1,19 +1,17 @@
 """Request latency, hop by hop, under load, packet loss and failures.
 
 Start with `questions`. `requests` and `workloads` list the hops, and the package `simulate.paths` samples them.
-`timers` and `elections` recommend Raft timeouts.
+`timers` recommends Raft timeouts.
 """
 
 from collections.abc import Iterable
 
 from meshlab.model import Topology
 from meshlab.simulate.input_samples import DEFAULT_SAMPLE_COUNT
-from meshlab.simulate.latency.elections import Choice, choices
-from meshlab.simulate.latency.questions import trace_request
+from meshlab.simulate.latency.questions import TunnelCost, trace_request, tunnel_cost
 from meshlab.simulate.latency.requests import REQUESTS, NoSuchRequest
 from meshlab.simulate.latency.stretch import with_round_trips
-from meshlab.simulate.latency.timers import recommend_timers, timers
-from meshlab.simulate.latency.tunnel import TunnelCost, tunnel_cost
+from meshlab.simulate.latency.timers import Choice, choices, recommend_timers, timers
 from meshlab.simulate.paths.commit import CommitLatency, commit_latency
 from meshlab.simulate.paths.hops import Latency, Quantile
 from meshlab.simulate.paths.state import SettledState

@@ -1,35 +1,29 @@
 """The latency of one kind of request through a simulated scenario."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import groupby
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
 
+from meshlab.model import Timeline, Topology
+from meshlab.model.platform.chain_service import ChainService
 from meshlab.simulate.latency.questions import Request, trace_request
 from meshlab.simulate.latency.requests import REQUESTS
 from meshlab.simulate.paths.hops import compute_percentiles
 from meshlab.simulate.paths.simulated_state import SimulatedState
 from meshlab.simulate.paths.state import SettledState
+from meshlab.simulate.paths.trace import RequestOptions
 from meshlab.simulate.requests.model import ChainRequests, find_modelled_service
 from meshlab.simulate.requests.tracing import pose_question
+from meshlab.simulate.run.parts import LayerResults
 from meshlab.simulate.run.run import iter_replicate_layers
-
-if TYPE_CHECKING:
-    import numpy as np
-    from numpy.typing import NDArray
-
-    from meshlab.model import Timeline, Topology
-    from meshlab.model.platform.chain_service import ChainService
-    from meshlab.simulate.paths.trace import RequestOptions
-    from meshlab.simulate.run.parts import LayerResults
-    from meshlab.simulate.scenario.scenario import Scenario
+from meshlab.simulate.scenario.scenario import Scenario
 
 _MIN_CHAIN_SAMPLES = 2000
 """All replicates share the samples of a chain's state, so those of one replicate must be enough for a p99."""

@@ -4,30 +4,24 @@ A `RequestTrace` adds up the time of many sampled requests, hop by hop. A `Selec
 sample is at. A chain is a blockchain workload, whose requests have their own queueing model.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cache
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from meshlab.base.messages.sanitize import join_truncated
 from meshlab.model import Component, Machine, RaftGroup, Service, Topology, Workload
 from meshlab.model.dependencies.edges import list_dependency_notes
+from meshlab.model.dependencies.paths import PodPaths
 from meshlab.model.health.serving import kubernetes_api
 from meshlab.simulate.latency.requests import NoSuchRequest, read_from_api, read_from_vault
+from meshlab.simulate.paths.routing import Selection, UsableNodes
+from meshlab.simulate.paths.state import ClusterState, Replica
 from meshlab.simulate.paths.trace import RequestOptions, RequestTrace
 from meshlab.simulate.requests.model import find_modelled_service
 from meshlab.simulate.requests.tracing import call_chain, trace_chains
-
-if TYPE_CHECKING:
-    import numpy as np
-    from numpy.typing import NDArray
-
-    from meshlab.model.dependencies.paths import PodPaths
-    from meshlab.simulate.paths.routing import Selection, UsableNodes
-    from meshlab.simulate.paths.state import ClusterState, Replica
 
 
 class Call(NamedTuple):

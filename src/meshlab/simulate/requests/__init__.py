@@ -7,7 +7,7 @@ Read the modules in the order of a request:
    `failover` gives the same over time, from a replicate of the simulator.
 3. `routes` divides the requests among those replicas. `avoidance` adds what a proxy or a pool does about a dead one.
 4. `attempts` finds the fate of one attempt, given the state of each queue. `queues` has the arithmetic of one queue.
-5. `dynamics` follows all queues through time, with the load of retries and the probes of `readiness`.
+5. `dynamics` follows all queues through time, with the retries and the readiness probes of `steps`.
 6. `periods` joins the attempts into whole requests, and `sampling` draws their times.
 
 `model` joins these steps, and all analyses ask it. `tracing` adapts it to `latency`, and `course` to `simulate`.

@@ -18,7 +18,7 @@ from meshlab.base.units import humanize_duration
 from meshlab.model.states import State, classify_failed_share
 from meshlab.model.timeline import Interval, IntervalBuilder
 from meshlab.simulate.layers.objectives import summarize_services
-from meshlab.simulate.paths.hops import compute_percentiles, format_failed_share
+from meshlab.simulate.paths.hops import format_failed_share
 from meshlab.simulate.paths.state import SettledState
 from meshlab.simulate.requests.model import ChainRequests, Demand, list_modelled_services
 
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from meshlab.simulate.requests.periods import Period
     from meshlab.simulate.run.prediction import Prediction
 
-_SAMPLES = 4000
 _GRID_STEPS = 200
 """Rows are also added at this many equal steps, so that a line plot of them has the right shape."""
 _NEGLIGIBLE_SHARE = 1e-5
@@ -293,15 +292,15 @@ class RequestCourse:
         chain = self.chain
         rate = period.routing.rate or math.nan
         failed = chain.compute_failed_fraction(period)
-        p50, _, p99 = compute_percentiles(chain.sample_seconds(period, period.routing.weights, _SAMPLES))
+        latency = chain.measure_latency(period)
         return RequestRow(
             time_s=period.start_s,
             service=chain.name,
             offered_per_s=rate,
             served_per_s=rate * (1 - failed),
             failed_fraction=failed,
-            p50_ms=1000 * p50.value,
-            p99_ms=1000 * p99.value,
+            p50_ms=1000 * latency.p50_s,
+            p99_ms=1000 * latency.p99_s,
             failed_per_s=rate * failed,
             duration_s=0.0,
             cause=chain.find_main_cause(period),

@@ -6,28 +6,28 @@ that differ only in their timing share them.
 A steady state is one step of infinite length, the *balance*. Readiness probes can keep the queues from reaching it, and
 remove and return replicas for ever. The steady state is then the average of that *cycle*, which a few coarse steps
 give. Steady states are cached by their inputs, so all designs and analyses that have one share it.
+
+Equal replicas that begin with equal queues stay equal, so a steady state merges them and costs the same for any number
+of them. A simulation cannot, since each has its own past.
 """
 
 from __future__ import annotations
 
 import math
-from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections import Counter, defaultdict
+from collections.abc import Callable, Hashable, Iterator, Mapping
 from dataclasses import replace
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.base.method_cache import cache_calls
 from meshlab.model.states import State, classify_failed_share
-from meshlab.simulate.requests.merging import MergedRouting, merge_equal_replicas
-from meshlab.simulate.requests.queues import advance_queue, settle_queue
-from meshlab.simulate.requests.readiness import Readiness
-from meshlab.simulate.requests.steps import Retrying, Step, are_close, take_step
+from meshlab.simulate.requests.queues import Server, advance_queue, settle_queue
+from meshlab.simulate.requests.routes import Path, Route, Routing
+from meshlab.simulate.requests.steps import Readiness, Retrying, Step, are_close, take_step
 
 if TYPE_CHECKING:
     from meshlab.model.chains.request_settings import CallerSettings, QueuedProbe
-    from meshlab.simulate.requests.queues import Server
-    from meshlab.simulate.requests.routes import Path, Route, Routing
 
 _MAX_STEP_CHANGE = 0.04
 """How much a share of the attempts may change in one step. A delay or a rate may change five times as much."""
@@ -270,3 +270,46 @@ def _average(cycle: tuple[Step, ...]) -> Step:
     """Return the infinite step that repeats some steps."""
     unready = sum(step.unready * step.seconds for step in cycle) / sum(step.seconds for step in cycle)
     return replace(cycle[-1], seconds=math.inf, unready=unready, cycle=cycle)
+
+
+class MergedRouting(NamedTuple):
+    """A `routing` to the first of each set of equal replicas, which stands in for all their `machines` and `queues`."""
+
+    routing: Routing
+    machines: dict[str, str]
+    queues: dict[str, str]
+
+
+def merge_equal_replicas(routing: Routing) -> MergedRouting:
+    """Return a routing with one route from each origin to each set of equal replicas."""
+    traits: dict[str, list[Hashable]] = defaultdict(list)
+    replica_queues: dict[str, str] = {}
+    for origin, routes in enumerate(routing.routes):
+        for route in routes:
+            traits[route.machine].append((origin, _describe_route(route, routing)))
+            if route.queues:
+                replica_queues[route.machine] = route.queues[-1]
+    first: dict[Hashable, str] = {}
+    machines = {machine: first.setdefault(tuple(own), machine) for machine, own in traits.items()}
+    queues = {name: name for name in routing.servers}
+    queues |= {name: replica_queues[machines[machine]] for machine, name in replica_queues.items()}
+    counts = Counter(machines.values())
+    merged_routes = tuple(
+        tuple(_multiply_route(route, counts[route.machine]) for route in routes if route.machine in counts)
+        for routes in routing.routes
+    )
+    servers = {name: server for name, server in routing.servers.items() if queues[name] == name}
+    return MergedRouting(replace(routing, routes=merged_routes, servers=servers), machines, queues)
+
+
+def _describe_route(route: Route, routing: Routing) -> Hashable:
+    """Return what a route has in common with those to equal replicas."""
+    if not route.queues:
+        return route.share, route.failure, route.is_unresponsive
+    *channels, replica = route.queues
+    return route.share, route.errors, route.path, route.probe, routing.servers[replica], *channels
+
+
+def _multiply_route(route: Route, replicas: int) -> Route:
+    # Rounding removes the error of floating-point sums, so that equal routings are recognised.
+    return route._replace(share=float(f"{route.share * replicas:.12g}"), replicas=replicas)

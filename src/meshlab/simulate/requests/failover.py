@@ -31,7 +31,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from meshlab.base.method_cache import cache_calls
-from meshlab.model import State
+from meshlab.model import Interval, Link, State, Timeline
 from meshlab.simulate.layers.faults import FaultTracks, windows_to_track
 from meshlab.simulate.layers.nodes import find_all_true_time
 from meshlab.simulate.requests.endpoints import ServiceInstant, ServiceState
@@ -40,7 +40,6 @@ from meshlab.simulate.streams import RandomStreams
 from meshlab.simulate.tracks import Track, collect_change_times, subtract_track, union_tracks
 
 if TYPE_CHECKING:
-    from meshlab.model import Interval, Link, Timeline
     from meshlab.model.components import Uplink
     from meshlab.model.platform.chain_service import ChainService
     from meshlab.simulate.layers.control_plane import ControlPlaneHistory

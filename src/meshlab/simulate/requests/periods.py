@@ -13,14 +13,13 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import TYPE_CHECKING, NamedTuple
 
-from meshlab.simulate.requests.attempts import Outcome, Outcomes
+from meshlab.simulate.requests.attempts import Attempt, Outcome, Outcomes
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
     from meshlab.model.chains.request_settings import CallerSettings
-    from meshlab.simulate.requests.attempts import Attempt
     from meshlab.simulate.requests.routes import Routing
     from meshlab.simulate.requests.steps import Step
 

@@ -17,18 +17,16 @@ from dataclasses import dataclass, replace
 from functools import cache, lru_cache, partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from meshlab.model import Distribution
+from meshlab.model import Distribution, Topology
 from meshlab.model.health.shortages import get_chain_shortages
-from meshlab.model.network.internet import get_internet_routes
+from meshlab.model.network.internet import Hop, get_internet_routes
 from meshlab.model.tables.loading import load_latency_table
 from meshlab.model.topology_cache import cache_per_topology
 from meshlab.simulate.paths.network import compute_hop_bandwidth, get_tunnel_rate
 from meshlab.simulate.requests.queues import Server
 
 if TYPE_CHECKING:
-    from meshlab.model import Topology
     from meshlab.model.chains.request_settings import QueuedProbe
-    from meshlab.model.network.internet import Hop
     from meshlab.simulate.requests.endpoints import Endpoint, ServiceState, View
     from meshlab.simulate.requests.origins import Origin
 

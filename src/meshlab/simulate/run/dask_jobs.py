@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from importlib import import_module
 from typing import Any
 
@@ -11,6 +12,7 @@ from meshlab.base.version import __version__
 
 _CONNECT_TIMEOUT_S = 10.0
 _JOBS_PER_THREAD = 4
+_make_error = partial(InputError.single, "--scheduler")
 
 
 def map_on_dask[J, R](work: Callable[[J], R], jobs: Iterable[J], address: str) -> Iterator[R]:
@@ -48,8 +50,7 @@ def _connect(address: str) -> Any:
     try:
         return distributed.Client(address, timeout=_CONNECT_TIMEOUT_S, set_as_default=False)
     except (OSError, ValueError, TimeoutError) as error:
-        raise InputError.single(
-            "--scheduler",
+        raise _make_error(
             f"cannot reach a Dask scheduler at {address} ({type(error).__name__})",
             "run `dask scheduler` and `dask worker ADDRESS`, then pass the scheduler's address",
         ) from None
@@ -61,21 +62,19 @@ def _check_workers(client: Any, address: str) -> list[int]:
     try:
         client.wait_for_workers(1, timeout=_CONNECT_TIMEOUT_S)
     except TimeoutError:
-        raise InputError.single(
-            "--scheduler", f"the Dask scheduler at {address} has no workers", "run `dask worker ADDRESS`"
+        raise _make_error(
+            f"the Dask scheduler at {address} has no workers", "run `dask worker ADDRESS`"
         ) from None
     try:
         versions = client.run(_get_worker_version)
     except Exception as error:  # a worker without meshlab raises no specific exception type
-        raise InputError.single(
-            "--scheduler",
+        raise _make_error(
             f"the Dask workers at {address} cannot run meshlab ({error})",
             "install the same meshlab version on every worker",
         ) from None
     for worker, version in sorted(versions.items()):
         if version != __version__:
-            raise InputError.single(
-                "--scheduler",
+            raise _make_error(
                 f"Dask worker {worker} has meshlab {version}, expected {__version__}",
                 "install the same meshlab version on every worker so that results are reproducible",
             )
@@ -94,8 +93,7 @@ def _wait_for_result(future: Any, address: str) -> Any:
     try:
         return future.result()
     except (KilledWorker, FutureCancelledError, ModuleNotFoundError) as error:
-        raise InputError.single(
-            "--scheduler",
+        raise _make_error(
             f"the Dask workers at {address} did not finish: {error}",
             "check that the workers have meshlab installed and enough memory",
         ) from None

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, IntervalBuilder
-from meshlab.simulate.layers.faults import windows_to_track
+from meshlab.simulate.layers.faults import FaultTracks, windows_to_track
 from meshlab.simulate.layers.peers import build_peer_state_track
 from meshlab.simulate.scenario.kinds.interface import KUBELET, format_process_name
 from meshlab.simulate.tracks import Track, collect_change_times
@@ -21,7 +21,6 @@ from meshlab.simulate.tracks import Track, collect_change_times
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
     from meshlab.simulate.layers.control_plane import ControlPlaneHistory
-    from meshlab.simulate.layers.faults import FaultTracks
     from meshlab.simulate.layers.overlay import OverlayHistory
     from meshlab.simulate.layers.pod_network import PodNetwork
     from meshlab.simulate.layers.pods import PodSimulation

@@ -7,7 +7,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.base.errors import InputError
 from meshlab.base.gc_tuning import reduce_gc_frequency
@@ -37,8 +37,23 @@ if TYPE_CHECKING:
     from meshlab.model.topology import Topology
     from meshlab.simulate.run.parts import LayerResults
 
-ReplicateJob = tuple["Topology", Scenario, Parameters, int, tuple[int, ...]]
-"""(topology, scenario, parameters, seed, replicate numbers)."""
+
+class _Job(NamedTuple):
+    """The replicates `numbers` of a validated scenario, whose parameters are merged with the topology."""
+
+    topology: Topology
+    scenario: Scenario
+    parameters: Parameters
+    seed: int
+    numbers: range
+
+    def iter_runs(self, parts: bool = False) -> Iterator[tuple[Timeline, LayerResults]]:
+        topology, scenario, parameters, seed, numbers = self
+        underlay = build_underlay(topology, scenario)
+        for number in numbers:
+            if _stop_event is not None and _stop_event.is_set():
+                return
+            yield simulate_layers(topology, scenario, parameters, underlay, seed, number, parts=parts)
 
 
 def simulate(
@@ -110,15 +125,8 @@ def simulate(
         topology = with_ready_pods(topology)
     merged_parameters = (parameters or Parameters.defaults()).joined(topology)
     timelines: list[Timeline] = []
-    for batch in _run_batches(
-        topology,
-        scenario,
-        parameters=merged_parameters,
-        replicates=replicates,
-        seed=seed,
-        workers=workers,
-        scheduler=scheduler,
-    ):
+    job = _Job(topology, scenario, merged_parameters, seed, range(replicates))
+    for batch in _run_batches(job, workers, scheduler):
         timelines += batch
         if progress:
             progress(len(timelines), replicates)
@@ -140,9 +148,7 @@ def iter_replicate_layers(
     check_scenario(scenario, topology)
     scenario = with_not_ready_nodes(scenario, topology)
     parameters = Parameters.defaults().joined(topology)
-    underlay = build_underlay(topology, scenario)
-    for number in range(replicates):
-        yield simulate_layers(topology, scenario, parameters, underlay, seed, number)
+    yield from _Job(topology, scenario, parameters, seed, range(replicates)).iter_runs()
 
 
 def simulate_with_parts(
@@ -152,38 +158,23 @@ def simulate_with_parts(
 
     The scenario must already be validated, and the parameters merged with the topology.
     """
-    underlay = build_underlay(topology, scenario)
-    runs = (
-        simulate_layers(topology, scenario, parameters, underlay, seed, n, parts=True)
-        for n in range(replicates)
-    )
-    return [timeline for timeline, _ in runs]
+    job = _Job(topology, scenario, parameters, seed, range(replicates))
+    return [timeline for timeline, _ in job.iter_runs(parts=True)]
 
 
-def _run_batches(
-    topology: Topology,
-    scenario: Scenario,
-    parameters: Parameters,
-    replicates: int,
-    seed: int,
-    workers: int,
-    scheduler: str,
-) -> Iterator[list[Timeline]]:
+def _run_batches(job: _Job, workers: int, scheduler: str) -> Iterator[list[Timeline]]:
+    replicates = len(job.numbers)
     if not scheduler and (workers == 1 or replicates == 1):
-        underlay = build_underlay(topology, scenario)
-        for number in range(replicates):
-            timeline, _ = simulate_layers(topology, scenario, parameters, underlay, seed, number)
-            yield [timeline]
+        yield from ([timeline] for timeline, _ in job.iter_runs())
         return
     # Aim for four chunks per worker. The size of a Dask cluster is not known here, so assume eight workers.
     target_chunks = 4 * (8 if scheduler else workers)
     size = max(1, min(25, -(-replicates // target_chunks)))
-    chunks = [tuple(range(start, min(start + size, replicates))) for start in range(0, replicates, size)]
-    jobs = ((topology, scenario, parameters, seed, chunk) for chunk in chunks)
+    jobs = (job._replace(numbers=job.numbers[start : start + size]) for start in range(0, replicates, size))
     yield from map_on_dask(_run_job, jobs, scheduler) if scheduler else _map_on_processes(jobs, workers)
 
 
-def _map_on_processes(jobs: Iterable[ReplicateJob], workers: int) -> Iterator[list[Timeline]]:
+def _map_on_processes(jobs: Iterable[_Job], workers: int) -> Iterator[list[Timeline]]:
     """Yield the jobs' results in order. On an interrupt, running replicates finish and no more start.
 
     Workers are never killed, because a partly written result would hang the pool. Ctrl-C reaches the whole
@@ -251,13 +242,5 @@ def _init_worker(stop: Event) -> None:
     reduce_gc_frequency()
 
 
-def _run_job(job: ReplicateJob) -> list[Timeline]:
-    topology, scenario, parameters, seed, numbers = job
-    underlay = build_underlay(topology, scenario)
-    timelines: list[Timeline] = []
-    for number in numbers:
-        if _stop_event is not None and _stop_event.is_set():
-            break
-        timeline, _ = simulate_layers(topology, scenario, parameters, underlay, seed, number)
-        timelines.append(timeline)
-    return timelines
+def _run_job(job: _Job) -> list[Timeline]:
+    return [timeline for timeline, _ in job.iter_runs()]

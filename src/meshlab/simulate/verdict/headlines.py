@@ -10,13 +10,11 @@ from meshlab.base.units import humanize_duration
 from meshlab.model.chains.load import format_load
 from meshlab.model.resolved_design import resolve
 from meshlab.simulate.paths.hops import format_failed_share
-from meshlab.simulate.verdict.losses import NO_LOSS, Level
-from meshlab.simulate.verdict.row import Problem, Resource, Status
+from meshlab.simulate.verdict.losses import NO_LOSS, Level, Loss
+from meshlab.simulate.verdict.row import Bottleneck, LossRow, Problem, Resource, Status
 
 if TYPE_CHECKING:
     from meshlab.simulate.verdict.finding import Finding
-    from meshlab.simulate.verdict.losses import Loss
-    from meshlab.simulate.verdict.row import Bottleneck, LossRow
     from meshlab.simulate.verdict.table import LossTable
 
 _BOTTLENECKS = {

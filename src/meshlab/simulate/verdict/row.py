@@ -11,7 +11,7 @@ from enum import StrEnum
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
-from meshlab.model.assumptions.scope import NODE_STATES, NODES
+from meshlab.model.assumptions.scope import NODE_STATES, NODES, Scope
 from meshlab.model.chains.load import FULL
 from meshlab.model.health.shortages import get_chain_shortages
 from meshlab.model.states import State, classify_failed_share
@@ -19,7 +19,6 @@ from meshlab.simulate.requests.attempts import REJECTED
 from meshlab.simulate.requests.endpoints import SettledInstant
 
 if TYPE_CHECKING:
-    from meshlab.model.assumptions.scope import Scope
     from meshlab.simulate.paths.state import SettledState
     from meshlab.simulate.requests.model import ChainRequests
     from meshlab.simulate.requests.periods import Period

@@ -149,7 +149,7 @@ def test_unattributed_or_missing_input_is_rejected(tmp_path: Path) -> None:
 
 
 def test_journal_durations_exclude_retried_steps(tmp_path: Path) -> None:
-    from meshlab.commands.validation.evidence import load_measurements
+    from meshlab.commands.validation.calibration import load_measurements
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.plan.step import Effect, Step
     from meshlab.provision.state.journal import Journal
@@ -244,7 +244,7 @@ def test_calibration_recovers_simulated_boot_time() -> None:
 
 
 def test_incident_folder_is_accepted_as_evidence(tmp_path: Path) -> None:
-    from meshlab.commands.validation.evidence import load_measurements
+    from meshlab.commands.validation.calibration import load_measurements
 
     folder = tmp_path / "night"
     folder.mkdir()
@@ -261,7 +261,7 @@ def test_incident_folder_is_accepted_as_evidence(tmp_path: Path) -> None:
 
 
 def test_two_scrapes_of_a_machine_are_subtracted(tmp_path: Path) -> None:
-    from meshlab.commands.validation.evidence import load_measurements
+    from meshlab.commands.validation.calibration import load_measurements
 
     early = tmp_path / "master-1.prom"
     late = tmp_path / "master-1-later.prom"

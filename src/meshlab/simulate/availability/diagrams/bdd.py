@@ -12,6 +12,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from meshlab.base.errors import MeshlabError
+from meshlab.simulate.availability.diagrams.bdd_kernels import (
+    FULL,
+    GROW,
+    compact,
+    conjoin,
+    make_variable,
+    rehash,
+)
 
 FALSE_EDGE = 0
 TRUE_EDGE = 1
@@ -51,6 +59,10 @@ class Diagram:
     def nodes(self) -> int:
         return int(self.levels.size)
 
+    @property
+    def arrays(self) -> tuple[NDArray[np.int32], NDArray[np.int32], NDArray[np.int32]]:
+        return self.levels, self.lows, self.highs
+
 
 class BddManager:
     """A set of BDDs that share nodes and a variable order. Edges are plain integers.
@@ -84,15 +96,11 @@ class BddManager:
         return self._table, self.control, self._cache, self._stack
 
     def variable(self, level: int) -> int:
-        from meshlab.simulate.availability.diagrams.bdd_kernels import make_variable
-
         while (edge := int(make_variable(level, *self.nodes_arrays, self._table, self.control))) < 0:
             self.handle_status(edge)
         return edge
 
     def apply_and(self, f: int, g: int) -> int:
-        from meshlab.simulate.availability.diagrams.bdd_kernels import conjoin
-
         while (edge := int(conjoin(f, g, *self.nodes_arrays, *self.work_arrays))) < 0:
             self.handle_status(edge)
         return edge
@@ -103,8 +111,6 @@ class BddManager:
 
     def handle_status(self, code: int, first: int = 1) -> None:
         """Grow the arrays or raise, according to a kernel's status code. Nodes from `first` on are rehashed."""
-        from meshlab.simulate.availability.diagrams.bdd_kernels import FULL, GROW
-
         if code == FULL:
             raise TooManyNodes(
                 "the fault tree is too large to solve exactly: "
@@ -127,15 +133,11 @@ class BddManager:
         self.nodes_arrays = _split_columns(self._nodes)
 
     def _rehash(self, size: int, first: int = 1) -> None:
-        from meshlab.simulate.availability.diagrams.bdd_kernels import rehash
-
         self._table = np.zeros(size, np.int32)
         rehash(self._table, *self.nodes_arrays, first, self.nodes)
 
     def collect_garbage(self, roots: Iterable[int]) -> list[int]:
         """Free the nodes that are unreachable from `roots`, and return the roots' new edges in order."""
-        from meshlab.simulate.availability.diagrams.bdd_kernels import compact
-
         edges = np.array(list(roots), np.int64)
         self.control[0] = compact(edges, *self.nodes_arrays, np.zeros(self.nodes, np.int32))
         self._rehash(self._table.size)
@@ -144,8 +146,6 @@ class BddManager:
 
     def extract_diagram(self, root: int) -> Diagram:
         """Copy one function into a standalone diagram."""
-        from meshlab.simulate.availability.diagrams.bdd_kernels import compact
-
         nodes = self._nodes[: self.nodes].copy()
         edge = np.array([root], np.int64)
         node_count = int(compact(edge, *_split_columns(nodes), np.zeros(self.nodes, np.int32)))

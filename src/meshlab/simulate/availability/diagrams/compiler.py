@@ -19,11 +19,9 @@ from meshlab.simulate.availability.diagrams.bdd import (
     SolverStopped,
     TooManyNodes,
 )
-from meshlab.simulate.availability.diagrams.grouping import group_private_arguments
-from meshlab.simulate.availability.diagrams.modules import find_modules
+from meshlab.simulate.availability.diagrams.modules import find_modules, group_private_arguments
 from meshlab.simulate.availability.diagrams.ordering import order_depth_first, propose_orders
-from meshlab.simulate.availability.trees.circuit import TRUE, Circuit
-from meshlab.simulate.availability.trees.simplify import simplify_circuit
+from meshlab.simulate.availability.trees.circuit import TRUE, Circuit, simplify_circuit
 
 MAX_NODES = 40_000_000
 _FIRST_BUDGET = 30_000

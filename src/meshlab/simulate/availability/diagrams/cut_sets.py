@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 from meshlab.simulate.availability.diagrams.bdd import BddManager, Diagram
 from meshlab.simulate.availability.diagrams.bdd_kernels import STATUS
 from meshlab.simulate.availability.diagrams.compiler import MAX_NODES, CompiledCircuit
+from meshlab.simulate.availability.diagrams.zdd_kernels import build_minimal_solutions, sweep_max_product
 
 type _PartialCutSet = tuple[float, tuple[int, ...], tuple[tuple[int, int], ...]]
 """The probability so far, the chosen events, and the pending (module, node) pairs."""
@@ -61,20 +62,13 @@ class CutSets:
         This is a best-first search. One sweep finds the exact best completion of every partial set, so only
         sets that are yielded get expanded. Sets with a component that never fails come last.
         """
-        from meshlab.simulate.availability.diagrams.zdd_kernels import sweep_max_product
-
         events = self.compiled.events
         probabilities = [down.get(name, 0.0) for name in events]
         best_products: list[NDArray[np.float64]] = []
         for module, family in zip(self.compiled.modules, self.families, strict=True):
             products = np.empty(max(family.levels.size, 2))
-            sweep_max_product(
-                family.levels,
-                family.lows,
-                family.highs,
-                np.array([max(probabilities[v], 0.0) for v in module.variables]),
-                products,
-            )
+            weights = np.array([max(probabilities[v], 0.0) for v in module.variables])
+            sweep_max_product(family.levels, family.lows, family.highs, weights, products)
             best_products.append(products)
             probabilities.append(float(products[family.root]))
         # A negative product marks the empty family: there are no cut sets.
@@ -147,8 +141,6 @@ def minimal_cut_sets(compiled: CompiledCircuit) -> CutSets:
 
 
 def _build_cut_set_family(diagram: Diagram) -> SetFamily:
-    from meshlab.simulate.availability.diagrams.zdd_kernels import build_minimal_solutions
-
     # Edges 0 and 1 are the constants false and true. Any edge is 2 * node + complement bit.
     if diagram.root < 2:
         empty = np.zeros(2, np.int32)
@@ -160,15 +152,7 @@ def _build_cut_set_family(diagram: Diagram) -> SetFamily:
     node = 1
     while node < diagram.nodes:
         node = int(
-            build_minimal_solutions(
-                node,
-                diagram.levels,
-                diagram.lows,
-                diagram.highs,
-                sets,
-                *manager.nodes_arrays,
-                *manager.work_arrays,
-            )
+            build_minimal_solutions(node, *diagram.arrays, sets, *manager.nodes_arrays, *manager.work_arrays)
         )
         if node < diagram.nodes:
             manager.handle_status(int(manager.control[STATUS]), first=2)

@@ -24,15 +24,19 @@ from meshlab.model.resolved_design import resolve
 from meshlab.simulate.availability.diagrams.compiler import CompiledCircuit
 from meshlab.simulate.availability.diagrams.cut_sets import CutSets, RankedCutSet, minimal_cut_sets
 from meshlab.simulate.availability.exact.compiling import (
+    ShapeCompiler,
     compile_for_topology,
     compile_workload,
     order_by_location,
 )
-from meshlab.simulate.availability.exact.evaluate import evaluate_probabilities
+from meshlab.simulate.availability.exact.evaluate import (
+    Mission,
+    analyse_mission,
+    evaluate_probabilities,
+    outages_per_second,
+)
 from meshlab.simulate.availability.exact.importance import Importance, compute_importance
-from meshlab.simulate.availability.exact.mission import Mission, analyse_mission, outages_per_second
 from meshlab.simulate.availability.exact.promise import Promise, analyse_promise
-from meshlab.simulate.availability.exact.shapes import ShapeCompiler
 from meshlab.simulate.availability.exact.structure import control_plane_formula, structure
 from meshlab.simulate.availability.trees.chain_recovery import extend_repairs, list_needed_chains
 from meshlab.simulate.availability.trees.client_faults import (
@@ -461,6 +465,7 @@ class _ServiceSolver:
         )
         importance_limit = self._max_listed if service in self._applications and not detailed else None
         faults = self._faults
+        listed = (item for item in importance if item.component in self._topology or item.component in faults)
         triggers = (event for overload in self._overloads.get(service, ()) for event in overload.triggers)
         single_points = {*restore_names(result.single_points_of_failure), *triggers}
         single_points = {
@@ -485,16 +490,7 @@ class _ServiceSolver:
             cut_sets=tuple(
                 RankedCutSet(c.probability, tuple(sorted(restore_names(c.events)))) for c in result.cut_sets
             ),
-            importance=tuple(
-                islice(
-                    (
-                        item
-                        for item in importance
-                        if item.component in self._topology or item.component in faults
-                    ),
-                    importance_limit,
-                )
-            ),
+            importance=tuple(islice(listed, importance_limit)),
             unrated=tuple(unrated),
             single_points_of_failure=tuple(
                 sorted(single_points, key=lambda e: (-self._unavailabilities.get(e, 0.0), e))
