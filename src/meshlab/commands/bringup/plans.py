@@ -393,9 +393,7 @@ def bring_up(spec: Path, target: Target, verbose: bool = False) -> RunHandle:
 
     topology = with_running_versions(load_topology(spec), target)
     controls = _RunControls(verbose=verbose)
-    return _execute_plan(
-        plan_bringup(topology, target), topology, target, None, True, _RunControls(verbose=verbose)
-    )
+    return _execute_plan(plan_bringup(topology, target), topology, target, None, yes=True, controls=controls)
 
 
 def _build_plan_document(run_plan: Plan, rows: list[dict[str, Any]], *, is_preview: bool) -> dict[str, Any]:

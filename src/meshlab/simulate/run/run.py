@@ -53,7 +53,9 @@ class _Job(NamedTuple):
         for number in numbers:
             if _stop_event is not None and _stop_event.is_set():
                 return
-            yield simulate_layers(topology, scenario, parameters, underlay, seed, number, parts=parts)
+            yield simulate_layers(
+                topology, scenario, parameters, underlay, seed=seed, number=number, parts=parts
+            )
 
 
 def simulate(
