@@ -102,11 +102,9 @@ def detect_alerts(
 ) -> Iterator[IncidentFinding]:
     """Yield a finding for each of meshlab's alerts whose failure no `known` finding shows."""
     for alert in periods:
-        if (
-            alert.effect is None
-            or not alert.component
-            or is_covered(alert.component, alert.start, alert.end, known)
-        ):
+        if alert.effect is None or not alert.component:
+            continue
+        if is_covered(alert.component, alert.start, alert.end, known):
             continue
         duration = humanize_duration(round(alert.end - alert.fired_at))
         text = alert.describe("fired") + (f", and was resolved after {duration}" if alert.has_ended else "")
@@ -135,14 +133,9 @@ def build_symptom(
 ) -> IncidentFinding:
     """Return the finding of a failure that only monitoring shows. It names no cause."""
     severity = "major" if effect.state is State.DEGRADED else "critical"
+    fault_id = "-".join(re.findall(r"[a-z]+", effect.title.replace("{component}", "").lower()))
     definition = FaultDefinition(
-        "-".join(re.findall(r"[a-z]+", effect.title.replace("{component}", "").lower())),
-        effect.title,
-        "unhealthy",
-        "symptom",
-        severity,
-        persistent=True,
-        advice=_ADVICE,
+        fault_id, effect.title, "unhealthy", "symptom", severity, persistent=True, advice=_ADVICE
     )
     start, end = ((time, time) for time in period)
     proof = cite_rows(rows)

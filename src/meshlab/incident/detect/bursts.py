@@ -171,7 +171,7 @@ def build_finding(
     start, last = get_time_span(rows)
     end = burst.open_end if fault.persistent or burst.recovery else last
     state = None if fault.state == "none" else State(fault.state)
-    proof = cite_rows([*filter(None, cited), *rows])
+    proof = cite_rows([*cited, *rows])
     fault_id = fault.id if fault.id != fault.kind else ""
     result = IncidentFinding(fault.kind, component, text, start, end, state, proof, fault_id)
     if last and "series" in rows[-1].keys:

@@ -223,26 +223,11 @@ def capture_state(
             undecided_records.append(record)
         else:
             checks.append(_build_check(record, health, failed_copies.get(record.key, ()), evidence))
-    checks.sort(
-        key=lambda check: (
-            check.kind in CONTROLLER_CHECKS,
-            check.kind,
-            check.name,
-            check.namespace,
-            check.node,
-        )
-    )
+    checks.sort(key=lambda one: (one.kind in CONTROLLER_CHECKS, one.kind, one.name, one.namespace, one.node))
 
-    ready_conditions = (
-        node.condition("Ready") for node in snapshot.get_records("Node") if node.health.state == "up"
-    )
-    heartbeats = filter(
-        None,
-        (
-            _drop_implausible_time(unix_time(condition.get("lastHeartbeatTime")))
-            for condition in ready_conditions
-        ),
-    )
+    ready_nodes = (node for node in snapshot.get_records("Node") if node.health.state == "up")
+    times = (unix_time(node.condition("Ready").get("lastHeartbeatTime")) for node in ready_nodes)
+    heartbeats = filter(None, map(_drop_implausible_time, times))
     checked_at = snapshot.at or max(heartbeats, default=at)
     return Capture(
         tuple(checks), at, checked_at, snapshot, determine_scope(snapshot, not_read, undecided_records)

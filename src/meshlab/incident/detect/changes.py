@@ -11,7 +11,7 @@ from meshlab.incident.detect.formatting import (
     shorten_text,
     summarize_names,
 )
-from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, TimeBounds, cite_rows
 from meshlab.incident.detect.machines import instances
 
 CHANGES_COMPONENT = "changes"
@@ -24,14 +24,11 @@ def detect_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
 
     Most incidents begin with a change, often hours earlier.
     """
-    for detect in (
-        _detect_logged_changes,
-        _detect_plan_runs,
-        _detect_instance_changes,
-        _detect_member_changes,
-        detect_upgrades,
-    ):
-        yield from detect(evidence)
+    yield from _detect_logged_changes(evidence)
+    yield from _detect_plan_runs(evidence)
+    yield from _detect_instance_changes(evidence)
+    yield from _detect_member_changes(evidence)
+    yield from detect_upgrades(evidence)
 
 
 def _detect_logged_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
@@ -52,12 +49,8 @@ def _detect_logged_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
         text = rows[0].text
         text = text if component in ("", rows[0].actor) or component in text else f"{component}: {text}"
         count = len({(row.t_lo, row.text) if row.dated else (row.source, row.line) for row in rows})
-        yield build_finding(
-            "change",
-            CHANGES_COMPONENT,
-            shorten_text(text, MAX_TEXT_LENGTH) + (f" ({format_occurrences(count)})" if count > 1 else ""),
-            rows,
-        )
+        text = shorten_text(text, MAX_TEXT_LENGTH) + (f" ({format_occurrences(count)})" if count > 1 else "")
+        yield build_finding("change", CHANGES_COMPONENT, text, rows)
 
 
 def _detect_plan_runs(evidence: Evidence) -> Iterator[IncidentFinding]:
@@ -92,15 +85,11 @@ def _detect_instance_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
 def _detect_member_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
     for rule in (members.detect_membership_changes, members.detect_removed_running_members):
         for change in rule(evidence):
-            yield IncidentFinding(
-                "change",
-                CHANGES_COMPONENT,
-                get_first_clause(change.text),
-                change.start,
-                change.start,
-                None,
-                change.proof,
-            )
+            yield _build_change(get_first_clause(change.text), change.start, change.proof)
+
+
+def _build_change(text: str, at: TimeBounds, proof: tuple[str, ...], **details: str) -> IncidentFinding:
+    return IncidentFinding("change", CHANGES_COMPONENT, text, at, at, proof=proof, details=details)
 
 
 def detect_upgrades(evidence: Evidence) -> Iterator[IncidentFinding]:
@@ -109,7 +98,7 @@ def detect_upgrades(evidence: Evidence) -> Iterator[IncidentFinding]:
     Alternating versions are ignored, because they come from several programs that share a name.
     """
     version_rows = (
-        row for row in evidence.select("started", "booted", "state") if row.dated and row.keys.get("version")
+        row for row in evidence.select("started", "booted", "state", having="version") if row.dated
     )
     for (component, actor), rows in group_by(version_rows, lambda row: (row.component, row.actor)).items():
         versions = [(str(row.keys["version"]), row) for row in rows]
@@ -122,13 +111,4 @@ def detect_upgrades(evidence: Evidence) -> Iterator[IncidentFinding]:
                 text = f"{program} went from version {old_version} to {new_version}"
                 # A version takes effect when it starts. A status shows only that it started since the last one.
                 bounds = ((old_row if new_row.kind == "state" else new_row).t_lo, new_row.t_hi)
-                yield IncidentFinding(
-                    "change",
-                    CHANGES_COMPONENT,
-                    text,
-                    bounds,
-                    bounds,
-                    None,
-                    cite_rows([new_row, old_row]),
-                    details={"machine": component},
-                )
+                yield _build_change(text, bounds, cite_rows([new_row, old_row]), machine=component)

@@ -41,21 +41,12 @@ def detect_not_yet_valid_certificates(evidence: Evidence) -> Iterator[IncidentFi
             continue
         local_time = parse_iso_timestamp(str(machine_rows[0].keys["now"]))
         start = get_time_bounds(machine_rows[0])
-        text = (
-            f"the clock of {machine} is at least {humanize_duration(behind_s)} "
-            "behind that of a certificate's issuer: "
-        )
-        if behind_s > YEAR_S:
-            text = f"the clock of {machine} was not set: "
-        text += (
-            f"it rejected the certificate {format_occurrences(len(machine_rows))} "
-            f"as not valid before {format_time_of_day(not_before.seconds)}"
-        )
-        text += (
-            f", when its own clock read {format_time_of_day(local_time.seconds)}"
-            if local_time and behind_s < DAY_S
-            else ""
-        )
+        behind = f"is at least {humanize_duration(behind_s)} behind that of a certificate's issuer"
+        text = f"the clock of {machine} {'was not set' if behind_s > YEAR_S else behind}"
+        text += f": it rejected the certificate {format_occurrences(len(machine_rows))}"
+        text += f" as not valid before {format_time_of_day(not_before.seconds)}"
+        if local_time and behind_s < DAY_S:
+            text += f", when its own clock read {format_time_of_day(local_time.seconds)}"
         text += "; the error clears at that time"
         end = (
             (start[0] + behind_s, start[1] + behind_s) if behind_s < DAY_S and machine_rows[0].dated else None
@@ -85,10 +76,8 @@ def detect_clock_steps(evidence: Evidence) -> Iterator[IncidentFinding]:
     for row in deduplicate_rows(evidence.select("clock-step")):
         step_s = parse_seconds(row.keys.get("step")) or parse_seconds(row.keys.get("offset")) or 0.0
         if abs(step_s) >= MIN_SKEW_S:
-            text = (
-                f"the clock of {row.component} was set "
-                f"{'forward' if step_s > 0 else 'back'} by {humanize_duration(abs(step_s))}"
-            )
+            direction = "forward" if step_s > 0 else "back"
+            text = f"the clock of {row.component} was set {direction} by {humanize_duration(abs(step_s))}"
         elif direction := str(row.keys.get("way") or ""):
             text = f"the clock of {row.component} jumped {direction.lower()} by an unknown amount"
         else:
@@ -138,10 +127,8 @@ def detect_expired_certificates(evidence: Evidence) -> Iterator[IncidentFinding]
         expiry_text = (
             f"{format_date(expiry.seconds)}, {format_time_of_day(expiry.seconds)}" if expiry else limit
         )
-        text = (
-            f"a certificate expired on {expiry_text}: "
-            f"{machine or 'a program'} rejected it {humanize_duration(overdue_s)} later"
-        )
+        text = f"a certificate expired on {expiry_text}"
+        text += f": {machine or 'a program'} rejected it {humanize_duration(overdue_s)} later"
         if skew_by_machine.get(machine, overdue_s) > overdue_s:
             text += f"; but its clock is {humanize_duration(skew_by_machine[machine])} ahead, so it may still be valid"
         program = get_failing_program(rows[0])
@@ -155,9 +142,7 @@ def detect_rejected_certificates(evidence: Evidence) -> Iterator[IncidentFinding
 
     ``remote error: tls: bad certificate`` is the alert that the other end sent (crypto/tls, alert.go).
     """
-    for machine, rows in group_bursts(
-        (row for row in evidence.select("certificate") if row.keys.get("remote")), get_subject
-    ):
+    for machine, rows in group_bursts(evidence.select("certificate", having="remote"), get_subject):
         if all(row.keys.get("remote") for row in evidence.select_around(rows, "certificate")):
             text = f"peers rejected the certificate of {machine} ({format_occurrences(len(rows))})"
             yield build_finding("certificate-shown", machine, f"{text}; their logs give the reason", rows)

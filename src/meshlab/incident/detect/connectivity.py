@@ -31,11 +31,8 @@ def detect_missing_routes(evidence: Evidence) -> Iterator[IncidentFinding]:
 
     The error is normal during the first seconds of a boot, and is permanent for IPv6 on many machines.
     """
-    failure_rows = (
-        row
-        for row in deduplicate_rows(evidence.select("timeout", "dns"))
-        if _NO_ROUTE_PATTERN.search(row.text)
-    )
+    errors = deduplicate_rows(evidence.select("timeout", "dns"))
+    failure_rows = (row for row in errors if _NO_ROUTE_PATTERN.search(row.text))
     for machine, rows in group_bursts(failure_rows, get_machine_name, 2 * BOOT_GRACE_S):
         if max(rows.seconds, *(get_float(row, "uptime") for row in rows)) >= BOOT_GRACE_S:
             text = f"{machine} has no route: connections fail with 'network is unreachable'"
@@ -52,10 +49,6 @@ def detect_unreachable_destinations(evidence: Evidence) -> Iterator[IncidentFind
         row
         for row in deduplicate_rows(evidence.select("timeout", "refused"))
         if row.severity in _PROBLEM_SEVERITIES
-    )
-    failure_rows = (
-        row
-        for row in failure_rows
         if row.actor not in ("etcd", "vault") and not _NO_ROUTE_PATTERN.search(row.text)
         if _get_unrouted_ipv6_protocol(row.text) != "udp"
     )
@@ -122,11 +115,8 @@ def detect_dns_failures(evidence: Evidence) -> Iterator[IncidentFinding]:
         names = collect_values(rows, "asked")
         resolvers = collect_values(rows, "resolver")
         text = f"{client or 'a program'} cannot resolve {summarize_names(names) or 'names'}"
-        text += (
-            f" (resolver {summarize_names(resolvers)}, {format_occurrences(len(rows))})"
-            if resolvers
-            else f" ({format_occurrences(len(rows))})"
-        )
+        resolver_note = f"resolver {summarize_names(resolvers)}, " if resolvers else ""
+        text += f" ({resolver_note}{format_occurrences(len(rows))})"
         fault = "name-gone" if len(names) == 1 and not collect_values(rows, "servfail") else "dns"
         yield build_finding(fault, client, text, rows)
 

@@ -96,10 +96,8 @@ def determine_scope(
             gaps.append(f"{name} {reason}")
 
     for kind, records in group_by(undecided, lambda record: record.kind).items():
-        text = (
-            f"{_PLURALS[kind]} that are starting or in an unknown state "
-            f"({summarize_names([record.name for record in records])})"
-        )
+        names = summarize_names([record.name for record in records])
+        text = f"{_PLURALS[kind]} that are starting or in an unknown state ({names})"
         has_unknown_state = any(
             record.health.state == "unknown" and record.detail != Detail.REQUESTS for record in records
         )
@@ -158,14 +156,11 @@ def _describe_not_covered(snapshot: Snapshot) -> Iterator[str]:
     for kind in _REQUIRED_KINDS:
         if not snapshot.covers(kind):
             yield f"other {_PLURALS[kind]}" if snapshot.get_records(kind) else _PLURALS[kind]
-    if snapshot.get_records("TalosMachine") or snapshot.get_records("TalosService"):
-        machines = {
-            record.name for record in snapshot.get_records("Node") or snapshot.get_records("TalosMachine")
-        }
-        if unread_machines := sorted(
-            machines - {service.node for service in snapshot.get_records("TalosService")}
-        ):
-            yield f"Talos services on {summarize_names(unread_machines)}"
+    services = snapshot.get_records("TalosService")
+    if snapshot.get_records("TalosMachine") or services:
+        machines = snapshot.get_records("Node") or snapshot.get_records("TalosMachine")
+        if unread := {machine.name for machine in machines} - {service.node for service in services}:
+            yield f"Talos services on {summarize_names(sorted(unread))}"
 
 
 def _describe_failed_reads(snapshot: Snapshot) -> Iterator[str]:

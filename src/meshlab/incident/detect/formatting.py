@@ -42,11 +42,9 @@ def format_time_suffix(row: EvidenceRow, preposition: str = "at") -> str:
     """Return a phrase such as `` at 03:04:05Z``, or "" if the time of the row is too uncertain."""
     if time_of_day := format_dateless_time(row):
         return f" {preposition} {time_of_day} log time"
-    return (
-        f" {preposition} {format_time_of_day(row.time)}Z"
-        if row.dated and row.uncertainty <= MAX_UNCERTAINTY_S
-        else ""
-    )
+    if row.dated and row.uncertainty <= MAX_UNCERTAINTY_S:
+        return f" {preposition} {format_time_of_day(row.time)}Z"
+    return ""
 
 
 def format_date(seconds: float) -> str:

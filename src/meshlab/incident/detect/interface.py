@@ -9,7 +9,7 @@ import math
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cached_property
 from typing import Any, NamedTuple
@@ -232,41 +232,39 @@ class Evidence:
             (match.row.source, line, match.row.kind) for match in matches for line in match.lines
         }
         rows = tuple(row for row in self.rows if (row.source, row.line, row.kind) not in excluded_lines)
-        return (
-            Evidence(rows, self.topology, self.names, self.signature_matches)
-            if len(rows) < len(self.rows)
-            else self
-        )
+        return replace(self, rows=rows) if len(rows) < len(self.rows) else self
 
     @property
     def has_spec(self) -> bool:
         """Whether the topology comes from a spec instead of being inferred from the evidence."""
         return bool(self.topology.machines) and self.topology.origin not in (ORIGIN, PLACEHOLDER_ORIGIN)
 
-    def select(self, *kinds: str, by: str = "") -> list[EvidenceRow]:
-        """Return the rows of some kinds in chronological order, optionally only those logged `by` one program."""
+    def select(self, *kinds: str, by: str = "", having: str = "") -> list[EvidenceRow]:
+        """Return the rows of some kinds in chronological order.
+
+        `by` keeps only the rows of one program, and `having` only those in which a field has a true value.
+        """
         if (kinds, by) not in self._selections:
             self._selections[kinds, by] = [
                 row for row in self.rows if row.kind in kinds and by in ("", row.actor)
             ]
-        return self._selections[kinds, by]
+        rows = self._selections[kinds, by]
+        return [row for row in rows if row.keys.get(having)] if having else rows
 
-    def select_component(self, component: str) -> list[EvidenceRow]:
-        """Return the rows of one component in chronological order."""
+    def select_component(self, component: str, *kinds: str) -> list[EvidenceRow]:
+        """Return the rows of one component in chronological order, optionally only those of some kinds."""
         if component not in self._selections:
             self._selections[component] = [row for row in self.rows if row.component == component]
-        return self._selections[component]
+        rows = self._selections[component]
+        return [row for row in rows if row.kind in kinds] if kinds else rows
 
     def select_near(
         self, time: float, before_s: float, after_s: float, *kinds: str, by: str = ""
     ) -> list[EvidenceRow]:
         """Return the rows of some kinds from ``time - before_s`` to ``time + after_s``, in chronological order."""
         rows = self.select(*kinds, by=by)
-        return rows[
-            bisect_left(rows, time - before_s, key=_get_sort_time) : bisect_right(
-                rows, time + after_s, key=_get_sort_time
-            )
-        ]
+        first = bisect_left(rows, time - before_s, key=_get_sort_time)
+        return rows[first : bisect_right(rows, time + after_s, key=_get_sort_time)]
 
     def select_around(self, burst: Iterable[EvidenceRow], *kinds: str, by: str = "") -> list[EvidenceRow]:
         """Return the rows of some kinds that are undated or within `BURST_GAP_S` of a burst."""
@@ -358,11 +356,11 @@ def get_time_span(rows: Iterable[EvidenceRow]) -> tuple[TimeBounds, TimeBounds |
     return get_time_bounds(first_row), get_end_bounds(last_row)
 
 
-def cite_rows(rows: Iterable[EvidenceRow], limit: int = 6) -> tuple[str, ...]:
-    """Return the ``file:line`` of the first few rows. The latest row is always among them."""
-    rows = list(rows)
-    locations = tuple(dict.fromkeys(row.evidence for row in rows))[:limit]
-    latest = max((row for row in rows if row.dated), key=lambda row: row.end_time, default=None)
+def cite_rows(rows: Iterable[EvidenceRow | None], limit: int = 6) -> tuple[str, ...]:
+    """Return the ``file:line`` of the first few rows, skipping None. The latest row is always among them."""
+    cited = list(filter(None, rows))
+    locations = tuple(dict.fromkeys(row.evidence for row in cited))[:limit]
+    latest = max((row for row in cited if row.dated), key=lambda row: row.end_time, default=None)
     return locations if latest is None or latest.evidence in locations else (*locations[:-1], latest.evidence)
 
 

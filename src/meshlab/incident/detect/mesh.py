@@ -62,10 +62,8 @@ def detect_down_tunnels(evidence: Evidence) -> Iterator[IncidentFinding]:
     for group in group_concurrent(burst for _, burst in outages if burst.recovery and not burst.transient):
         past_outage = merge_bursts(group)
         assert past_outage.recovery is not None
-        for outage in _report_disconnections(
-            evidence,
-            {**working_pairs, **_get_latest_statuses((pair_by_row[row], row) for row in past_outage)},
-        ):
+        past_statuses = _get_latest_statuses((pair_by_row[row], row) for row in past_outage)
+        for outage in _report_disconnections(evidence, {**working_pairs, **past_statuses}):
             yield replace(outage, end=past_outage.open_end, recovery=past_outage.recovery.evidence)
     yield from _report_disconnections(evidence, latest_statuses)
 
@@ -87,12 +85,10 @@ def _report_disconnections(
             "cut-apart", f"{left}--{right}", text, rows, start=_estimate_outage_start(rows), state=State.DOWN
         )
     pairs_by_isolated_machine: dict[str, list[Pair]] = defaultdict(list)
+    connected_machines = {machine for pair in up_pairs for machine in pair}
     for pair in down_pairs:
         for machine in pair:
-            if (
-                not any(machine in ends for ends in up_pairs)
-                and sum(machine in ends for ends in down_pairs) > 1
-            ):
+            if machine not in connected_machines and sum(machine in ends for ends in down_pairs) > 1:
                 pairs_by_isolated_machine[machine].append(pair)
     for machine, pairs in sorted(pairs_by_isolated_machine.items()):
         others = sorted({name for pair in pairs for name in pair} - {machine})
@@ -114,17 +110,11 @@ def _report_disconnections(
         still_up = sorted(f"{left} to {right}" for left, right in up_pairs if {left, right} & set(pair))
         if still_up:
             text += f"; still up: {summarize_names(still_up)}"
-        nat = _describe_nat(latest_statuses, up_pairs, pair)
-        if nat:
+        if nat := _describe_nat(latest_statuses, up_pairs, pair):
             text += f"; {nat}"
+        start = _estimate_outage_start(rows)
         yield IncidentFinding(
-            "mesh-pair-down",
-            "--".join(pair),
-            text,
-            _estimate_outage_start(rows),
-            None,
-            State.DOWN,
-            cite_rows(rows),
+            "mesh-pair-down", "--".join(pair), text, start, None, State.DOWN, cite_rows(rows)
         )
 
 
@@ -164,11 +154,7 @@ def detect_handshake_timeouts(evidence: Evidence) -> Iterator[IncidentFinding]:
 
     The kernel retries every 5 s. Its log does not show which direction is dropped, or whether the peer is listening.
     """
-    retries = (
-        row
-        for row in evidence.select("mesh")
-        if "did not complete after" in row.text and row.keys.get("peer")
-    )
+    retries = (row for row in evidence.select("mesh", having="peer") if "did not complete after" in row.text)
     for (machine, peer), burst in group_bursts(
         deduplicate_rows(retries),
         lambda row: (get_machine_name(row), evidence.resolve_name(row.keys["peer"])),
@@ -256,12 +242,9 @@ def _is_rotating_endpoints(row: EvidenceRow) -> bool:
     """Return whether the endpoint was changed after the first one failed to complete a handshake."""
     changed_at = row.keys.get("endpoint_since")
     created_at = row.keys.get("created")
-    return bool(
-        changed_at
-        and created_at
-        and changed_at - created_at > ROTATION_DELAY_S
-        and not row.keys.get("handshake")
-    )
+    if not (changed_at and created_at):
+        return False
+    return changed_at - created_at > ROTATION_DELAY_S and not row.keys.get("handshake")
 
 
 def _describe_nat(
@@ -269,12 +252,8 @@ def _describe_nat(
 ) -> str:
     """Describe a neighbour that the two ends reach at different addresses, which indicates a NAT; else ""."""
     for near_machine, far_machine in (pair, pair[::-1]):
-        for far_pair in up_pairs:
-            neighbour = (
-                next((name for name in far_pair if name != far_machine), "")
-                if far_machine in far_pair
-                else ""
-            )
+        for far_pair in (ends for ends in up_pairs if far_machine in ends):
+            neighbour = next((name for name in far_pair if name != far_machine), "")
             near_pair = _sort_pair(neighbour, near_machine)
             if not neighbour or neighbour == near_machine or near_pair not in up_pairs:
                 continue
@@ -282,16 +261,8 @@ def _describe_nat(
                 row.component: str(row.keys.get("endpoint", ""))
                 for row in (*latest_statuses[near_pair], *latest_statuses[far_pair])
             }
-            outside_endpoint = endpoints.get(near_machine, "")
-            inside_endpoint = endpoints.get(far_machine, "")
-            if (
-                outside_endpoint
-                and inside_endpoint
-                and outside_endpoint != inside_endpoint
-                and not outside_endpoint.endswith(f":{KUBESPAN_PORT}")
-            ):
-                return (
-                    f"{near_machine} reaches {neighbour}, a neighbour of {far_machine}, "
-                    f"behind a NAT ({outside_endpoint}, not {inside_endpoint})"
-                )
+            outside, inside = endpoints.get(near_machine), endpoints.get(far_machine)
+            if outside and inside and outside != inside and not outside.endswith(f":{KUBESPAN_PORT}"):
+                text = f"{near_machine} reaches {neighbour}, a neighbour of {far_machine}"
+                return f"{text}, behind a NAT ({outside}, not {inside})"
     return ""

@@ -98,22 +98,12 @@ def detect_metric_gaps(evidence: Evidence) -> Iterator[IncidentFinding]:
         alerts = _find_alerts_in_gap(
             evidence, related_gaps, start, end, all_targets=len(related_gaps) == len(rows_by_target)
         )
-        text += (
-            f"; alerts that fired on missing data: {summarize_names(collect_values(alerts, 'alert'))}"
-            if alerts
-            else ""
-        )
+        if alerts:
+            text += f"; alerts that fired on missing data: {summarize_names(collect_values(alerts, 'alert'))}"
         uncertainty_s = max(row.uncertainty for row in rows)
         since, until = ((time - uncertainty_s, time + uncertainty_s) for time in (start, end))
-        yield IncidentFinding(
-            "observation-gap",
-            component,
-            text,
-            since,
-            until,
-            None,
-            cite_rows([*rows, *failed_scrapes, *alerts]),
-        )
+        proof = cite_rows([*rows, *failed_scrapes, *alerts])
+        yield IncidentFinding("observation-gap", component, text, since, until, proof=proof)
 
 
 def _find_target_gaps(target: str, rows: Sequence[EvidenceRow]) -> Iterator[_SampleGap]:

@@ -6,7 +6,7 @@ minimum, maximum and last value.
 
 import re
 from collections.abc import Iterator, Mapping
-from itertools import pairwise
+from itertools import zip_longest
 
 from meshlab.base.units import humanize_bytes, humanize_duration
 from meshlab.incident.catalogue.interface import BURST_GAP_S
@@ -36,12 +36,11 @@ _STATE_BY_KIND = {
 
 def detect_metric_symptoms(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect symptoms that a metric shows directly, such as a missing leader or a slow fsync."""
-    metric_rows = (row for row in evidence.select(*_STATE_BY_KIND, by="prometheus") if row.keys.get("metric"))
+    metric_rows = evidence.select(*_STATE_BY_KIND, by="prometheus", having="metric")
     for (kind, component), group in group_by(metric_rows, lambda row: (row.kind, row.component)).items():
         dated = [row for row in group if row.dated]
-        for rows in group_overlapping(dated, lambda row: (row.time, row.time + row.took + BURST_GAP_S)) or [
-            group
-        ]:
+        periods = group_overlapping(dated, lambda row: (row.time, row.time + row.took + BURST_GAP_S))
+        for rows in periods or [group]:
             start, end = get_time_span(rows)
             fault = "full-disk" if kind == "nospace" else kind
             text = f"metrics show: {rows[0].text}{format_time_suffix(rows[0], 'since')}"
@@ -95,14 +94,10 @@ def detect_scrape_failures(evidence: Evidence) -> Iterator[IncidentFinding]:
     for job, rows in sorted(jobs.items()):
         job_machines = {row.component for row in rows}
         if job and not any(row.keys.get("high") for row in rows) and job_machines & scraped_machines:
-            text = (
-                f"Prometheus never scraped {job} on {summarize_names(sorted(job_machines))}, "
-                "although other jobs there work:"
-            )
-            text += f" check the scrape configuration; this does not show whether {job} is running"
-            alerts = (
-                row for row in evidence.select("unhealthy") if row.keys.get("alert") and job in row.text
-            )
+            text = f"Prometheus never scraped {job} on {summarize_names(sorted(job_machines))}"
+            text += ", although other jobs there work: check the scrape configuration"
+            text += f"; this does not show whether {job} is running"
+            alerts = (row for row in evidence.select("unhealthy", having="alert") if job in row.text)
             yield build_finding("observation-gap", job, text, rows, *rows, *alerts, state=None)
             del jobs[job]
     unreachable = {
@@ -122,13 +117,8 @@ def detect_scrape_failures(evidence: Evidence) -> Iterator[IncidentFinding]:
 def _find_down_targets(scrapes: list[EvidenceRow]) -> Iterator[IncidentFinding]:
     """Yield the long failures of single targets. Those of a chain's target are among its replica's states."""
     for rows in group_by(scrapes, lambda row: row.keys["series"]).values():
-        for row, after in pairwise([*rows, None]):
-            if (
-                row
-                and row.keys.get("high") == 0
-                and row.took >= MIN_DOWN_S
-                and not identify_target_chain(row)
-            ):
+        for row, after in zip_longest(rows, rows[1:]):
+            if row.keys.get("high") == 0 and row.took >= MIN_DOWN_S and not identify_target_chain(row):
                 text = f"{row.text} for {humanize_duration(row.took)}{format_time_suffix(row, 'from')}"
                 burst = RowBurst([row])
                 burst.recovery = after if after and after.keys.get("low") else None
@@ -145,15 +135,10 @@ def detect_false_alerts(evidence: Evidence) -> Iterator[IncidentFinding]:
     for row in evidence.select("unhealthy"):
         name = str(row.keys.get("alert", ""))
         job = str(row.keys.get("job", ""))
-        if (
-            _DOWN_ALERT_PATTERN.search(name)
-            and targets.get(job)
-            and all(target.keys.get("low") for target in targets[job])
-        ):
-            text = f"the alert {name} fires although all {len(targets[job])} targets of {job} are up"
-            yield build_finding(
-                FALSE_ALARM_KIND, job, f"{text}: check its expression", [row], row, *targets[job]
-            )
+        scrapes = targets.get(job)
+        if _DOWN_ALERT_PATTERN.search(name) and scrapes and all(one.keys.get("low") for one in scrapes):
+            text = f"the alert {name} fires although all {len(scrapes)} targets of {job} are up"
+            yield build_finding(FALSE_ALARM_KIND, job, f"{text}: check its expression", [row], row, *scrapes)
 
 
 FALSE_ALARM_KIND = "false-alarm"

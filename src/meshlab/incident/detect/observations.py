@@ -115,15 +115,9 @@ def _convert_intervals(recording: Timeline, topology: Topology) -> Iterator[Inci
         elif interval.state is State.SYNCING:
             kind = "chain-behind"
         ended = _to_unix_bounds(recording, interval.end_bounds) if interval.end < recording.horizon else None
+        began = _to_unix_bounds(recording, interval.start_bounds)
         yield IncidentFinding(
-            kind,
-            interval.component,
-            text,
-            _to_unix_bounds(recording, interval.start_bounds),
-            ended,
-            interval.state,
-            interval.evidence,
-            fault,
+            kind, interval.component, text, began, ended, interval.state, interval.evidence, fault
         )
 
 
@@ -131,14 +125,10 @@ def _is_falling_behind(interval: Interval, recording: Timeline) -> bool:
     """Return whether the lag of a syncing blockchain node grows without ever shrinking."""
     if interval.state is not State.SYNCING or interval.length < STUCK_AFTER_S:
         return False
-    lag_series = (
-        series
-        for series in recording.series
-        if (series.component, series.quantity) == (interval.component, LAG_SERIES)
-    )
     lags = [
         lag
-        for series in lag_series
+        for series in recording.series
+        if (series.component, series.quantity) == (interval.component, LAG_SERIES)
         for time, lag in zip(series.times, series.values, strict=True)
         if interval.start <= time < interval.end
     ]

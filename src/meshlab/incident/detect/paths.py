@@ -27,9 +27,7 @@ def detect_mtu_limits(evidence: Evidence) -> Iterator[IncidentFinding]:
     (siderolabs/talos#13457, cilium/cilium#37919). A failed ping that is smaller than a successful one is random
     loss.
     """
-    pings = (
-        row for row in evidence.select("mtu", "healthy") if row.keys.get("target") and row.keys.get("size")
-    )
+    pings = (row for row in evidence.select("mtu", "healthy", having="target") if row.keys.get("size"))
     for target, rows in group_by(pings, lambda row: str(row.keys["target"])).items():
         passed_pings = [row for row in rows if row.keys["passed"]]
         failed_pings = [row for row in rows if not row.keys["passed"]]
@@ -42,17 +40,13 @@ def detect_mtu_limits(evidence: Evidence) -> Iterator[IncidentFinding]:
         packet_bytes = int(largest_passed.keys.get("packet", largest_passed.keys["size"] + PING_HEADER_BYTES))
         reported_mtu = next((int(row.keys["mtu"]) for row in failed_pings if row.keys.get("mtu")), 0)
         text = f"the path to {evidence.resolve_name(target)} carries packets of {packet_bytes} bytes"
-        text += (
-            " and no larger ones"
-            if smallest_failed.keys["size"] == largest_passed.keys["size"] + 1
-            else " at least"
-        )
+        is_exact = smallest_failed.keys["size"] == largest_passed.keys["size"] + 1
+        text += " and no larger ones" if is_exact else " at least"
         text += f": ping size {largest_passed.keys['size']} passes, {smallest_failed.keys['size']} does not"
-        text += (
-            f"; senders receive an error (mtu {reported_mtu})"
-            if reported_mtu
-            else ", and senders receive no error"
-        )
+        if reported_mtu:
+            text += f"; senders receive an error (mtu {reported_mtu})"
+        else:
+            text += ", and senders receive no error"
         rtts_s = [rtt / 1000 for row in passed_pings if (rtt := get_float(row, "rtt_ms")) > 0]
         text += "; small requests work" + (f", within {humanize_duration(max(rtts_s))}" if rtts_s else "")
         text += _describe_interface_mtus(evidence, packet_bytes)
@@ -132,12 +126,10 @@ def detect_one_way_paths(evidence: Evidence) -> Iterator[IncidentFinding]:
             yield build_finding("one-way-path", pair, text, rows)
         elif len(rows) >= MIN_ATTEMPTS and all(row.keys["asks"] for row in rows):
             text = f"{server} does not respond to {client}, which tried {format_occurrences(len(rows))}"
-            requests_arrive = server in {row.component for row in rows}
-            text += (
-                f"; the requests arrive at {server}"
-                if requests_arrive
-                else "; the capture does not show which direction is dropped"
-            )
+            if server in {row.component for row in rows}:
+                text += f"; the requests arrive at {server}"
+            else:
+                text += "; the capture does not show which direction is dropped"
             yield build_finding("timeout", pair, text, rows, end=None)
 
 
@@ -152,22 +144,15 @@ def _find_loss_direction(
     for host, (requests, responses) in packets_by_host.items():
         retries = [after for before, after in pairwise(requests) if _is_retry(before, after)]
         if host != client and len(retries) >= MIN_ATTEMPTS - 1 and len(responses) >= len(requests) - 1:
-            return (
-                server,
-                client,
-                f"{server} responds each time, but {client} retries ({len(requests)} times)",
-            )
+            reason = f"{server} responds each time, but {client} retries ({len(requests)} times)"
+            return server, client, reason
     if {client, server} <= captured_hosts and len(packets_by_host[client][0]) >= MIN_ATTEMPTS:
-        sent = len(packets_by_host[client][0])
-        received = len(packets_by_host[server][0])
-        if len(packets_by_host[server][1]) >= MIN_ATTEMPTS and not packets_by_host[client][1]:
-            return (
-                server,
-                client,
-                f"{len(packets_by_host[server][1])} responses left {server}, none arrived at {client}",
-            )
-        if not received and packets_by_host[client][1]:
-            return client, server, f"{sent} left {client}, none arrived at {server}"
+        sent, answers_received = packets_by_host[client]
+        received, answers_sent = packets_by_host[server]
+        if len(answers_sent) >= MIN_ATTEMPTS and not answers_received:
+            return server, client, f"{len(answers_sent)} responses left {server}, none arrived at {client}"
+        if not received and answers_received:
+            return client, server, f"{len(sent)} left {client}, none arrived at {server}"
     return None
 
 

@@ -50,20 +50,10 @@ class MonitoredState:
 def derive_monitored_states(evidence: Evidence, alerts: Sequence[AlertPeriod]) -> list[MonitoredState]:
     """Return the states that metrics and alerts show. Those of one source and service can overlap."""
     states = [state for service in _EFFECTS for state in _iter_metric_states(evidence, service)]
-    states += [
-        MonitoredState(
-            alert.component,
-            "alerts",
-            alert.effect.state,
-            alert.start,
-            alert.end,
-            alert.resolution_s,
-            alert.has_ended,
-            alert.rows,
-        )
-        for alert in alerts
-        if alert.effect and alert.effect.decides and alert.component
-    ]
+    for alert in alerts:
+        if alert.effect and alert.effect.decides and alert.component:
+            period = alert.start, alert.end, alert.resolution_s, alert.has_ended
+            states.append(MonitoredState(alert.component, "alerts", alert.effect.state, *period, alert.rows))
     return [*states, *_iter_leaderless_periods(evidence, alerts)]
 
 

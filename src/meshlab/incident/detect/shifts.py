@@ -45,16 +45,9 @@ def _build_shift_finding(fault: str, component: str, rows: Sequence[EvidenceRow]
     if replacement := lead.keys.get("replacement"):
         text += f"; it now logs: {replacement}"
     start, end = get_time_span([lead])
-    return build_finding(
-        fault,
-        component,
-        text,
-        rows,
-        start=start,
-        end=end,
-        shifts=tuple({**row.keys["shift"], "place": row.evidence} for row in rows),
-        details={key: lead.keys[key] for key in ("pod", "namespace") if lead.keys.get(key)},
-    )
+    shifts = tuple({**row.keys["shift"], "place": row.evidence} for row in rows)
+    details = {key: lead.keys[key] for key in ("pod", "namespace") if lead.keys.get(key)}
+    return build_finding(fault, component, text, rows, start=start, end=end, shifts=shifts, details=details)
 
 
 def measure_finding(finding: IncidentFinding) -> float:

@@ -146,12 +146,8 @@ def detect_signature_findings(
                 finding = _build_signature_finding(component, component, burst, rows, confirmation)
                 results.append((recoveries.close(finding), burst))
     for finding, burst in sorted(results, key=lambda pair: (pair[0].start[0], pair[0].component)):
-        if (
-            burst[0].fault.subject != "pod"
-            or finding.recovery
-            or finding.corroborated
-            or _is_node(finding.component, burst, evidence)
-        ):
+        is_open = not (finding.recovery or finding.corroborated)
+        if burst[0].fault.subject != "pod" or not is_open or _is_node(finding.component, burst, evidence):
             yield finding
             continue
         pod_groups = pods[burst[0].fault.id, get_pod_workload(finding.component, evidence.topology)]

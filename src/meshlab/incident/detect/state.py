@@ -21,7 +21,7 @@ def summarize_members(evidence: Evidence) -> list[dict[str, Any]]:
 def list_leader_history(evidence: Evidence) -> list[tuple[float, str, str]]:
     """Return (Unix seconds, group, leader) for etcd and Vault. A later entry overrides an earlier one."""
     # Only a leader sends heartbeats or steps down, which shows who led before the first logged election.
-    late_heartbeats = [row for row in evidence.select("slow-disk", by="etcd") if row.keys.get("late")]
+    late_heartbeats = evidence.select("slow-disk", by="etcd", having="late")
     history = [
         (0.0, row.actor, row.component)
         for row in (*late_heartbeats[:1], *select_vault_rows(evidence, "deposed", "no-quorum")[:1])

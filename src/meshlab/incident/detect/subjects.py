@@ -35,11 +35,8 @@ def identify(component: str, evidence: Evidence) -> dict[str, str]:
         return _identify_pod(name, evidence)
     machines = evidence.topology.machines if evidence.topology.origin != PLACEHOLDER_ORIGIN else ()
     if name not in evidence.machines and not any(machine.name == name for machine in machines):
-        return (
-            _identify_pod(name, evidence)
-            if name in evidence.namespaces and name not in evidence.topology
-            else {}
-        )
+        is_pod = name in evidence.namespaces and name not in evidence.topology
+        return _identify_pod(name, evidence) if is_pod else {}
     addresses = [
         alias for alias in evidence.machines.get(name, ()) if _ROUTABLE_IPV4_PATTERN.fullmatch(alias)
     ]

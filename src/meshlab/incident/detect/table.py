@@ -21,6 +21,7 @@ from meshlab.incident.detect.interface import (
     Detector,
     Evidence,
     IncidentFinding,
+    TimeBounds,
     deduplicate_rows,
     get_fault_definition,
     get_time_span,
@@ -142,12 +143,8 @@ def detect_findings(evidence: Evidence, rules: Sequence[Detector] = DETECTORS) -
     covered_lines = {
         (finding.kind, line) for finding in findings if _is_specific(finding) for line in finding.proof
     }
-    false_alarm_lines = {
-        line
-        for finding in findings
-        if finding.kind == metric_symptoms.FALSE_ALARM_KIND
-        for line in finding.proof
-    }
+    false_alarms = (finding for finding in findings if finding.kind == metric_symptoms.FALSE_ALARM_KIND)
+    false_alarm_lines = {line for finding in false_alarms for line in finding.proof}
     findings += [
         finding
         for finding in detect_signature_findings(evidence, recoveries, false_alarm_lines)
@@ -185,14 +182,8 @@ def _is_specific(finding: IncidentFinding) -> bool:
 
 def sort_findings(findings: Iterable[IncidentFinding]) -> tuple[IncidentFinding, ...]:
     """Sort findings chronologically, with undated ones last."""
-    return tuple(
-        sorted(
-            findings,
-            key=lambda finding: (
-                finding.start[0] == float("-inf"),
-                finding.start,
-                finding.component,
-                finding.kind,
-            ),
-        )
-    )
+    return tuple(sorted(findings, key=_get_order))
+
+
+def _get_order(finding: IncidentFinding) -> tuple[bool, TimeBounds, str, str]:
+    return finding.start[0] == UNKNOWN_TIME[0], finding.start, finding.component, finding.kind

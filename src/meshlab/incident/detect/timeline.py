@@ -58,16 +58,9 @@ def build_observed_timeline(
 
 
 def _build_event(finding: IncidentFinding, epoch: float) -> Event:
-    uncertainty_s = _get_uncertainty_s(finding.start)
-    return Event(
-        sum(finding.start) / 2 - epoch,
-        finding.component,
-        finding.text,
-        finding.kind,
-        finding.proof,
-        uncertainty_s,
-        uncertainty_s,
-    )
+    time = sum(finding.start) / 2 - epoch
+    margin_s = _get_uncertainty_s(finding.start)
+    return Event(time, finding.component, finding.text, finding.kind, finding.proof, margin_s, margin_s)
 
 
 def _get_uncertainty_s(bounds: TimeBounds | None) -> float:

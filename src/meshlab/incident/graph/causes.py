@@ -82,17 +82,8 @@ def diagnose_objects(
         finding = _build_cause_finding(name, group, objects.capture.at, evidence)
         paths = (failure.path for failure in (*group, *affected) if failure.kind == "Service")
         callers = sorted({caller for path in paths for caller in clients.callers.get(path, ())})
-        causes.append(
-            RootCause(
-                name,
-                group,
-                tuple(sorted(affected, key=_get_order)),
-                tuple(callers),
-                finding,
-                is_needed,
-                api_error_at,
-            )
-        )
+        consequent = tuple(sorted(affected, key=_get_order))
+        causes.append(RootCause(name, group, consequent, tuple(callers), finding, is_needed, api_error_at))
     names = {failure: name_cause([failure]) for failure in services.unused}
     return ObjectDiagnosis(tuple(sorted(edges, key=_get_order)), tuple(causes), tuple(services.unused), names)
 
@@ -156,17 +147,11 @@ def _find_roots(edges: Mapping[Failure, list[Failure]]) -> dict[Failure, set[Fai
     graph: nx.DiGraph[Failure] = nx.DiGraph()
     graph.add_nodes_from(edges)
     graph.add_edges_from((failure, other) for failure, others in edges.items() for other in others)
-    roots = [
-        min(
-            component,
-            key=lambda failure: (
-                failure.kind == "Service",
-                failure.kind in CONTROLLERS,
-                _get_priority([failure], 0),
-            ),
-        )
-        for component in nx.attracting_components(graph)
-    ]
+
+    def get_rank(failure: Failure) -> tuple[bool, bool, tuple[object, ...]]:
+        return failure.kind == "Service", failure.kind in CONTROLLERS, _get_priority([failure], 0)
+
+    roots = [min(component, key=get_rank) for component in nx.attracting_components(graph)]
     return {root: nx.ancestors(graph, root) for root in roots}
 
 

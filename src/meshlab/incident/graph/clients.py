@@ -248,13 +248,11 @@ class Clients:
         errors: dict[tuple[Record, ServiceAddress, bool, bool], ClientError] = {}
         for log, message, place in places:
             assert log.owner is not None
-            is_ongoing = is_repeating(self.logs, log, message, self.objects.capture.at) and is_sustained(
-                message
-            )
+            is_repeated = is_repeating(self.logs, log, message, self.objects.capture.at)
+            is_ongoing = is_repeated and is_sustained(message)
             line = Line(place, texts.get(place, ""))
-            is_unanswered = bool(
-                CONNECTION_ERROR_PATTERN.search(line.text)
-            ) and not _CONNECTED_PATTERN.search(line.text)
+            was_connected = _CONNECTED_PATTERN.search(line.text)
+            is_unanswered = bool(CONNECTION_ERROR_PATTERN.search(line.text) and not was_connected)
             for address, is_unresolved in self.find_addresses(line.text, log.owner):
                 error = ClientError(
                     log.owner, address, line, is_unresolved, is_ongoing, is_unanswered, message.times[-1]

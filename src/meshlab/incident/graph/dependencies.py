@@ -71,27 +71,15 @@ class Dependencies:
         self._by_kind = group_by(failures, lambda failure: failure.check.kind)
         self._by_node = group_by(failures, lambda failure: (failure.check.kind, failure.check.node))
         self._by_record = group_by(failures, lambda failure: failure.record)
-        self._pods_by_workload = group_by(
-            (failure for failure in failures if failure.kind == "Pod"), lambda failure: failure.workload
-        )
+        pods = [failure for failure in failures if failure.kind == "Pod"]
+        self._pods_by_workload = group_by(pods, lambda pod: pod.workload)
         self._static_pods = [failure for failure in failures if failure.is_static]
-        self._cni_pods = group_by(
-            (
-                failure
-                for failure in failures
-                if failure.kind == "Pod" and _CNI_POD_PATTERN.search(failure.check.name)
-            ),
-            lambda failure: failure.check.node,
-        )
-        self._proxies = group_by(
-            (one for one in failures if one.kind == "Pod" and one.check.name.startswith("kube-proxy-")),
-            lambda failure: failure.check.node,
-        )
-        self._missing_services = {
-            failure.path: failure
-            for failure in self._by_kind.get("reference", ())
-            if failure.kind == "Service"
-        }
+        cni_pods = (pod for pod in pods if _CNI_POD_PATTERN.search(pod.check.name))
+        self._cni_pods = group_by(cni_pods, lambda pod: pod.check.node)
+        proxies = (pod for pod in pods if pod.check.name.startswith("kube-proxy-"))
+        self._proxies = group_by(proxies, lambda pod: pod.check.node)
+        references = self._by_kind.get("reference", ())
+        self._missing_services = {one.path: one for one in references if one.kind == "Service"}
         self._known_nodes = {check.node for check in objects.capture.checks if check.kind == "node"}
         self._responding = {check.node for check in objects.capture.checks if check.kind == "service"}
         self._calls = group_by(clients.errors, lambda error: objects.get_workload(error.client))
@@ -121,22 +109,20 @@ class Dependencies:
     def _on(self, node: str, *kinds: str) -> list[Failure]:
         return [failure for kind in kinds for failure in self._by_node.get((kind, node), ())] if node else []
 
+    def _find_named(self, kind: str, name: str) -> list[Failure]:
+        return [failure for failure in self._by_kind.get(kind, ()) if failure.check.name == name]
+
     def _find_services(self, node: str, names: Iterable[str]) -> list[Failure]:
         return [failure for failure in self._on(node, "service") if failure.check.name in names]
 
     def _find_static_pods(self, program: str, node: str = "") -> list[Failure]:
-        return [
-            failure
-            for failure in self._static_pods
-            if failure.check.name.startswith(program) and node in ("", failure.check.node)
-        ]
+        pods = (pod for pod in self._static_pods if pod.check.name.startswith(program))
+        return [pod for pod in pods if node in ("", pod.check.node)]
 
     def _find_hardware(self, node: str) -> list[Failure]:
         """Return the instance and the machine of a node if they are down, rather than waiting for what they run."""
-        return [
-            *self._on(node, "instance"),
-            *(one for one in self._on(node, "machine") if not _is_waiting(one)),
-        ]
+        machines = [machine for machine in self._on(node, "machine") if not _is_waiting(machine)]
+        return self._on(node, "instance") + machines
 
     def _find_for_machine(self, machine: Failure) -> Iterator[Failure]:
         node = machine.check.node
@@ -157,9 +143,7 @@ class Dependencies:
             yield from self._find_stopped_etcd_peers(check.node)
 
     def _find_stopped_etcd_peers(self, node: str) -> Iterator[Failure]:
-        for failure in self._by_kind.get("service", ()):
-            if failure.check.name == "etcd" and failure.check.status != "Unhealthy":
-                yield failure
+        yield from (one for one in self._find_named("service", "etcd") if one.check.status != "Unhealthy")
         for failure in self._by_kind.get("node", ()):
             is_voter = failure.record is not None and self._objects.is_control_plane(failure.record)
             if is_voter and failure.check.node not in (node, *self._responding):
@@ -188,7 +172,7 @@ class Dependencies:
         yield from self._find_static_pods("kube-apiserver")
         yield from self._find_static_pods("etcd")
         yield from self._by_kind.get("etcd", ())
-        yield from (failure for failure in self._by_kind.get("service", ()) if failure.check.name == "etcd")
+        yield from self._find_named("service", "etcd")
 
     def _find_for_scheduler(self, _: Failure) -> list[Failure]:
         return self._find_static_pods("kube-scheduler")
@@ -205,9 +189,7 @@ class Dependencies:
     def _find_for_vault(self, failure: Failure) -> Iterator[Failure]:
         yield from self._find_host(failure.check.node)
         if failure.check.kind == "autopilot":
-            yield from (
-                seal for seal in self._by_kind.get("seal", ()) if seal.check.name == failure.check.name
-            )
+            yield from self._find_named("seal", failure.check.name)
 
     def _find_host(self, node: str) -> Iterator[Failure]:
         yield from self._on(node, "node", "instance")
@@ -225,12 +207,8 @@ class Dependencies:
         if (pod.is_static or is_cni) and pod.check.status != "NodeNotReady":
             hosts = [host for host in hosts if host.explanation.fault.id != "network-plugin"]
         yield from hosts
-        if (
-            not node
-            and explanation.role == "symptom"
-            and pod.record
-            and not self._objects.get_node(pod.record)
-        ):
+        is_unscheduled = not node and pod.record and not self._objects.get_node(pod.record)
+        if is_unscheduled and explanation.role == "symptom":
             yield from self._by_kind.get("node", ())
         if pod.check.name.startswith("kube-apiserver"):
             if explanation.role != "cause" or _ETCD_PATTERN.search(explanation.lines[0].text):
@@ -246,7 +224,7 @@ class Dependencies:
             yield from self._by_kind.get("scheduler", ())
         for claim in list_claims(pod, self._objects):
             yield from self._by_record.get(claim, ())
-        yield from (seal for seal in self._by_kind.get("seal", ()) if seal.check.name == pod.check.name)
+        yield from self._find_named("seal", pod.check.name)
         if explanation.role != "cause":
             yield from self._find_evictions(pod)
         yield from self._find_for_client(pod)
@@ -324,12 +302,8 @@ class Dependencies:
         for address in (*addresses, *(one for proxy in proxies for one in self._clients.list_needed(proxy))):
             for server in self._clients.list_servers(address):
                 for failure in self._by_record.get(server, ()):
-                    is_other = failure.workload is not client.workload
-                    if (
-                        is_other
-                        and failure.check.kind in (ERRORS, "reference")
-                        and _coincide(client, failure)
-                    ):
+                    is_erring = failure.check.kind in (ERRORS, "reference")
+                    if is_erring and failure.workload is not client.workload and _coincide(client, failure):
                         yield failure
 
     def is_provoked(self, server: Failure, client: Failure) -> bool:
@@ -344,10 +318,8 @@ class Dependencies:
         health = client.record.health
         if health.state == "up" and health.since and created <= health.since < onset - SETTLE_S / 3:
             return False
-        return (
-            0 <= onset - created <= ONSET_S
-            and created > self._objects.get_last_change(server.record) + SETTLE_S
-        )
+        is_new = created > self._objects.get_last_change(server.record) + SETTLE_S
+        return is_new and 0 <= onset - created <= ONSET_S
 
     def _find_named_programs(self, client: Failure, text: str) -> Iterator[Failure]:
         """Yield the failing StatefulSet pods whose program an error names, as that of a Redis client does."""
@@ -379,9 +351,7 @@ class Dependencies:
             return failures
         if missing := self._missing_services.get(f"{address.namespace}/{address.name}"):
             return [missing]
-        if any(
-            server.kind == "Pod" and self._objects.snapshot.health(server).state == "up" for server in servers
-        ):
+        if any(server.kind == "Pod" and self._objects.is_up(server) for server in servers):
             return []
         return [failure for server in servers for failure in self._by_record.get(server, ())]
 
@@ -394,12 +364,8 @@ class Dependencies:
             servers = self._clients.list_servers(address)
             if client.record not in servers:
                 failures = (one for server in servers for one in self._by_record.get(server, ()))
-                yield from (
-                    one
-                    for one in failures
-                    if not one.is_dormant or one.kind == "Pod"
-                    if one.check.kind != ERRORS
-                )
+                outages = (one for one in failures if one.check.kind != ERRORS)
+                yield from (one for one in outages if not one.is_dormant or one.kind == "Pod")
         if addresses and client.workload:
             yield from (
                 one for one in self._by_record.get(client.workload, ()) if one.check.kind == "reference"
@@ -409,11 +375,9 @@ class Dependencies:
         return self._pods_by_workload.get(job.record, [])
 
     def _find_for_eviction(self, eviction: Failure) -> list[Failure]:
-        return (
-            []
-            if OWN_LIMIT_PATTERN.search(eviction.explanation.text)
-            else self._on(eviction.check.node, "pressure")
-        )
+        if OWN_LIMIT_PATTERN.search(eviction.explanation.text):
+            return []
+        return self._on(eviction.check.node, "pressure")
 
     def _find_evictions(self, failure: Failure) -> list[Failure]:
         return [one for one in self._by_record.get(failure.workload, ()) if one.check.kind == "eviction"]

@@ -81,9 +81,7 @@ def find_node_pressure(objects: ObjectIndex, evidence: Evidence) -> Iterator[Fai
     """Yield the nodes that are Ready, but evict or reject pods for lack of a resource."""
     for node in objects.snapshot.get_records("Node"):
         conditions = [node.condition(name) for name in PRESSURES]
-        condition = next(
-            (condition for condition in conditions if str(condition.get("status")) == "True"), None
-        )
+        condition = next((one for one in conditions if str(one.get("status")) == "True"), None)
         if condition is None or node.health.state != "up":
             continue
         name = evidence.resolve_name(node.name)

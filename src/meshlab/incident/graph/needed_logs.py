@@ -99,9 +99,12 @@ def _order_workloads(clients: Clients, diagnosis: ObjectDiagnosis) -> list[Recor
 def _list_ready_logs(workloads: list[Record], objects: ObjectIndex) -> Iterator[ContainerLog]:
     """Yield the logs of one Ready pod of each workload."""
     for workload in workloads:
-        ready = (pod for pod in objects.get_pods(workload) if objects.snapshot.health(pod).state == "up")
-        for pod in islice(ready, 1):
-            yield from _list_container_logs(pod, only_failing=False)
+        yield from _list_ready_pod_logs(objects.get_pods(workload), objects)
+
+
+def _list_ready_pod_logs(pods: list[Record], objects: ObjectIndex) -> Iterator[ContainerLog]:
+    for pod in islice(filter(objects.is_up, pods), 1):
+        yield from _list_container_logs(pod, only_failing=False)
 
 
 def _list_own_logs(failure: Failure) -> Iterator[ContainerLog | MachineLog]:
@@ -149,8 +152,5 @@ def _list_client_logs(
 
 def _list_server_logs(client: Failure, clients: Clients) -> Iterator[ContainerLog]:
     """Yield the logs of one ready pod behind each Service that a failing pod calls."""
-    snapshot = clients.objects.snapshot
     for address in clients.list_configured(client.record) if client.record else ():
-        ready = (one for one in clients.list_servers(address) if snapshot.health(one).state == "up")
-        for pod in islice(ready, 1):
-            yield from _list_container_logs(pod, only_failing=False)
+        yield from _list_ready_pod_logs(clients.list_servers(address), clients.objects)

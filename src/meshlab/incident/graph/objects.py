@@ -81,11 +81,8 @@ class ObjectIndex:
     @cached_property
     def _listed(self) -> set[tuple[str, str]]:
         records = (*self.snapshot, *self.snapshot.superseded)
-        rows = Counter(
-            (record.kind, record.namespace, record.file)
-            for record in records
-            if record.detail == Detail.TABLE
-        )
+        tables = (record for record in records if record.detail == Detail.TABLE)
+        rows = Counter((record.kind, record.namespace, record.file) for record in tables)
         return {(kind, namespace) for (kind, namespace, _), count in rows.items() if count > 1}
 
     def get_controller(self, pod: Record) -> Record | None:
@@ -136,6 +133,9 @@ class ObjectIndex:
         owned = (record for record in self.snapshot.get_records("ReplicaSet") if record.owner)
         return group_by(owned, lambda record: self.find(*record.owners[0]))
 
+    def is_up(self, record: Record) -> bool:
+        return self.snapshot.health(record).state == "up"
+
     def get_node(self, record: Record) -> str:
         return as_string(self.get(record, "spec", "nodeName"))
 
@@ -146,12 +146,10 @@ class ObjectIndex:
 
     def get_containers(self, record: Record) -> list[dict[str, Any]]:
         """Return the containers of a pod or of a controller's pod template."""
+        if record.detail < Detail.DESCRIBED:
+            return []
         prefix = () if record.kind == "Pod" else ("spec", "template")
-        return (
-            as_mappings(record.get(*prefix, "spec", "containers"))
-            if record.detail >= Detail.DESCRIBED
-            else []
-        )
+        return as_mappings(record.get(*prefix, "spec", "containers"))
 
     def select(self, service: Record) -> list[Record]:
         """Return the pods and controllers whose labels match the selector of a Service."""

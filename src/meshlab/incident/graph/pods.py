@@ -65,11 +65,8 @@ class PodExplainer:
 
         The kubelet throttles repeated Events to one in five minutes, so their timestamps can lag.
         """
-        events = [
-            event
-            for event in self.objects.list_events(self.pod)
-            if not is_refuted(event, self.pod, self.objects)
-        ]
+        events = self.objects.list_events(self.pod)
+        events = [event for event in events if not is_refuted(event, self.pod, self.objects)]
         changed_s = self.objects.get_age(self.pod.condition("Ready").get("lastTransitionTime"))
         if changed_s is None:
             return events
@@ -124,6 +121,11 @@ class PodExplainer:
             return True
         return get_restart_age(self.pod, self.objects) is not None
 
+    def _explain_cause(self, fault: str, line: Line, source: str, detail: str = "") -> Explanation:
+        """Return the explanation by a line that states a reason, with the most specific fault that matches it."""
+        explanation = explain(fault, line, source=source, role="cause", detail=detail)
+        return refine(explanation, self.catalogue, subject="pod")
+
     def _find_events(self, pattern: str, container: str = "") -> Iterator[Line]:
         """Yield the matching Events. With `container`, leave out those that name another one."""
         for event in self._events:
@@ -142,12 +144,7 @@ class PodExplainer:
             line = Line(self.pod.source, message)
         if line is None:
             return None
-        detail = self._summarize_scheduling(line.text)
-        explanation = refine(
-            explain("no-place", line, source=source, role="cause", detail=detail),
-            self.catalogue,
-            subject="pod",
-        )
+        explanation = self._explain_cause("no-place", line, source, self._summarize_scheduling(line.text))
         if "persistentvolumeclaim" in explanation.detail:
             resources = ("persistentvolumeclaims", "requests.storage")
             if quota := self.objects.describe_exhausted_quota(self.pod.namespace, *resources):
@@ -215,14 +212,10 @@ class PodExplainer:
             return None
         specs = (spec for spec in self.objects.get_containers(self.pod) if spec.get("name") == container)
         limit = dig(next(specs, {}), "resources", "limits", "memory")
-        return explain(
-            "container-oom",
-            self._termination_line,
-            source=STATUS,
-            role="cause",
-            detail=f"OOMKilled at {limit}" if limit else "OOMKilled",
-            caveat="" if limit else "its limit is unknown or unset, so the node may have run out of memory",
-        )
+        detail = f"OOMKilled at {limit}" if limit else "OOMKilled"
+        caveat = "" if limit else "its limit is unknown or unset, so the node may have run out of memory"
+        line = self._termination_line
+        return explain("container-oom", line, source=STATUS, role="cause", detail=detail, caveat=caveat)
 
     def _explain_waiting(self) -> Explanation | None:
         """Explain a container that cannot be created, or a pod that waits for its sandbox or volumes."""
@@ -236,10 +229,8 @@ class PodExplainer:
                 if event.get("type") == "Warning" and event.get("reason") not in _UNINFORMATIVE_REASONS
             )
             # The kubelet's timeout while it waits for volumes only repeats the error of one of them.
-            lines = sorted(
-                map(quote_event, warnings), key=lambda line: "Unable to attach or mount" in line.text
-            )
-            line = next(iter(lines), None)
+            lines = map(quote_event, warnings)
+            line = min(lines, key=lambda line: "Unable to attach or mount" in line.text, default=None)
             source = EVENT
         if line is None:
             return None
@@ -248,10 +239,8 @@ class PodExplainer:
             return explain(
                 "container-oom", line, source=source, role="cause", detail="the container cannot start"
             )
-        fault = (
-            "volume" if re.match("Failed(?:Mount|AttachVolume|MapVolume)", line.text) else "container-create"
-        )
-        return refine(explain(fault, line, source=source, role="cause"), self.catalogue, subject="pod")
+        is_volume = re.match("Failed(?:Mount|AttachVolume|MapVolume)", line.text)
+        return self._explain_cause("volume" if is_volume else "container-create", line, source)
 
     def _explain_seal(self) -> Explanation | None:
         # A server that has exited cannot update its labels.
@@ -313,9 +302,7 @@ class PodExplainer:
             explanation = explain(fault, self._termination_line, source=STATUS, role="cause")
             return refine(explanation, self.catalogue, subject="pod", event="crash")
         if start_error := next(self._find_events("^Failed(?:PostStartHook)?: (?!.*(?:Pull|pull))"), None):
-            return refine(
-                explain(fault, start_error, source=EVENT, role="cause"), self.catalogue, subject="pod"
-            )
+            return self._explain_cause(fault, start_error, EVENT)
         last_messages = next(filter(None, map(self.logs.get_messages, self._own_logs)), [])
         if last_messages and self._is_parting_message(last_messages[-1]):
             return explain(fault, *quote_messages(last_messages[-1:]), self._termination_line, source=LOG)
@@ -328,20 +315,15 @@ class PodExplainer:
         terminated = self._termination[1]
         delay_s = (unix_time(terminated.get("finishedAt")) or math.nan) - message.times[-1]
         is_own_exit = 0 < as_number(terminated.get("exitCode")) < 128
-        return (
-            is_own_exit
-            and abs(delay_s) <= 2
-            and not (guess_level(message.template.example) or is_stack_frame(message))
-        )
+        if not (is_own_exit and abs(delay_s) <= 2):
+            return False
+        return not (guess_level(message.template.example) or is_stack_frame(message))
 
     def _explain_readiness(self) -> Explanation | None:
         probe = next(self._find_events(r"^Unhealthy: (?:Readiness|Startup) probe"), None)
         if probe is not None:
-            role = (
-                "cause"
-                if _BAD_PROBE_PATTERN.search(probe.text) and not was_ready(self.pod)
-                else "intermediate"
-            )
+            is_misconfigured = _BAD_PROBE_PATTERN.search(probe.text) and not was_ready(self.pod)
+            role = "cause" if is_misconfigured else "intermediate"
             return explain("probes-fail", probe, *self._last_errors[:2], source=EVENT, role=role)
         if self._last_errors:
             caveat = "no event shows which probe fails"

@@ -116,11 +116,8 @@ def _find_new_complaints(logs: LogIndex, pod: Record, onset: float, captured_at:
             if not (is_new and recurs) or is_stack_frame(message) or _is_request(message):
                 continue
             text = message.template.example
-            if (
-                message.template.level in ERROR_LEVELS
-                or describes_failure(text)
-                or _WAIT_PATTERN.search(text)
-            ):
+            is_error = message.template.level in ERROR_LEVELS
+            if is_error or describes_failure(text) or _WAIT_PATTERN.search(text):
                 yield message
 
 

@@ -45,12 +45,8 @@ class ServerChecks:
         unresolving = [root for root in roots if self._find_failed_lookup(root)]
         if self._point_to_server(unresolving) and not all(root.is_dormant for root in unresolving):
             yield self._build_failure(self.clients.dns, unresolving, "lookups-fail"), unresolving
-        for root in roots:
-            if (
-                is_application_failure(root)
-                and not root.is_dormant
-                and not self.dependencies.fails_on_api(root)
-            ):
+        for root in filter(is_application_failure, roots):
+            if not root.is_dormant and not self.dependencies.fails_on_api(root):
                 for address in self._list_suspects(root):
                     by_address[address].append(root)
         explained: set[Failure] = set()
@@ -81,11 +77,8 @@ class ServerChecks:
     def _list_implicated(self, client: Failure) -> list[ServiceAddress]:
         """Return the Services that a client's error names. If it had worked, prefer those that changed at its onset."""
         assert client.record is not None
-        named = [
-            address
-            for address in self.dependencies.list_named(client)
-            if client.record not in self.clients.list_servers(address)
-        ]
+        named = self.dependencies.list_named(client)
+        named = [address for address in named if client.record not in self.clients.list_servers(address)]
         if not self._had_worked(client):
             return named
         if client.check.kind == ERRORS:  # Its further lines may only be context.
@@ -110,9 +103,8 @@ class ServerChecks:
         addresses = self._list_implicated(client)
         if not addresses and _has_remote_error(client):
             hosts = self.clients.find_external_hosts(text, client.record)
-            addresses = [ServiceAddress("", host) for host in hosts] or self.clients.list_configured(
-                client.record
-            )
+            addresses = [ServiceAddress("", host) for host in hosts]
+            addresses = addresses or self.clients.list_configured(client.record)
             addresses = [address for address in addresses if self._find_server_errors(address)] or addresses
             addresses = addresses or self._find_servers_with_error(client)
         return list(dict.fromkeys(address._replace(port=0) for address in addresses))
@@ -134,11 +126,8 @@ class ServerChecks:
         if len(reason.split()) < MIN_SHARED_WORDS or CONNECTION_ERROR_PATTERN.search(reason):
             return []
         own_words = " ".join(context.split()[-2:])
-        return [
-            address
-            for address, text in self._last_messages_of_ready_pods
-            if reason in text and own_words not in text
-        ]
+        messages = self._last_messages_of_ready_pods
+        return [address for address, text in messages if reason in text and own_words not in text]
 
     @cached_property
     def _last_messages_of_ready_pods(self) -> list[tuple[ServiceAddress, str]]:
@@ -180,23 +169,11 @@ class ServerChecks:
             for server in self.clients.list_servers(address)
             for message in (find_prelude(self.clients.logs, server, since) if since else ())
         )
-        explanation = explain(
-            fault,
-            line,
-            *(preludes or self._find_server_errors(address))[:1],
-            source="the log of a client",
-            detail=summarize_names(names, 3),
-        )
+        lines = line, *(preludes or self._find_server_errors(address))[:1]
+        explanation = explain(fault, *lines, source="the log of a client", detail=summarize_names(names, 3))
+        namespace, name, _ = address
         check = StatusCheck(
-            "reference",
-            address.name,
-            "",
-            False,
-            "clients fail",
-            since,
-            line.place,
-            address.namespace,
-            service,
+            "reference", name, "", False, "clients fail", since, line.place, namespace, service
         )
         return Failure("Service" if address.namespace else "address", check, explanation, service)
 
@@ -215,10 +192,8 @@ class ServerChecks:
         if _has_remote_error(root):
             return "its error is about a connection, so the server or the network may be the cause"
         for address in self.clients.list_configured(root.record) if root.record else ():
-            is_checked = self.clients.list_servers(address) or self.clients.objects.is_listed(
-                "Pod", address.namespace
-            )
-            if not is_checked:
+            is_listed = self.clients.objects.is_listed("Pod", address.namespace)
+            if not (is_listed or self.clients.list_servers(address)):
                 return f"it needs {address.name}, which was not checked"
         return ""
 

@@ -94,11 +94,8 @@ class ServiceFailures:
             error.line for error in errors if error.is_ongoing and "refused" in error.line.text.lower()
         ]
         # A pod that lacks a named target port gets no endpoint.
-        ports = [
-            port
-            for port in as_mappings(service.get("spec", "ports"))
-            if isinstance(port.get("targetPort"), int)
-        ]
+        ports = as_mappings(service.get("spec", "ports"))
+        ports = [port for port in ports if isinstance(port.get("targetPort"), int)]
         serves = {}
         for pod in pods if refusals else ():
             declared = [
@@ -119,7 +116,7 @@ class ServiceFailures:
         get = self.objects.get
         if get(service, "spec", "type") == "ExternalName":
             return None
-        if any(self.objects.snapshot.health(pod).state == "up" for pod in pods):
+        if any(map(self.objects.is_up, pods)):
             return True
         endpoints = self.objects.find("Endpoints", service.namespace, service.name)
         reports = [get(record, "status", "hasEndpoints") for record in (service, endpoints) if record]
@@ -202,11 +199,8 @@ class ServiceFailures:
         if self.objects.select(service):
             return None
         for pod in self.objects.list_records("Pod", service.namespace):
-            if (
-                guess_workload_name(pod.name) in names
-                and pod.health.state == "up"
-                and self.objects.get_labels(pod)
-            ):
+            is_named = guess_workload_name(pod.name) in names
+            if is_named and pod.health.state == "up" and self.objects.get_labels(pod):
                 return self.objects.get_workload(pod)
         return None
 

@@ -45,29 +45,18 @@ def detect_system_limits(evidence: Evidence) -> Iterator[IncidentFinding]:
             row for row in rows if row.kind != "started" and row.keys.get("limit") in _LIMIT_DESCRIPTIONS
         )
         for limit, hits in group_bursts(limit_rows, lambda row: str(row.keys["limit"])):
-            text = (
-                f"{describe_node(hits[0], node)} hit a system limit "
-                f"{format_occurrences(len(hits))}: {_LIMIT_DESCRIPTIONS[limit]}"
-            )
-            settings = [
-                row
-                for row in _select_resource_rows(evidence, node, "state", "unhealthy")
-                if row.keys.get("limit") == limit
-            ]
+            text = f"{describe_node(hits[0], node)} hit a system limit {format_occurrences(len(hits))}"
+            text += f": {_LIMIT_DESCRIPTIONS[limit]}"
+            reports = _select_resource_rows(evidence, node, "state", "unhealthy")
+            settings = [row for row in reports if row.keys.get("limit") == limit]
             current_limit = next((get_int(row, "current") for row in settings), 0)
             recommended = max((get_int(row, "recommended") for row in settings), default=0)
             text += f"; the limit is {current_limit}" if current_limit else ""
             text += f", {recommended} is recommended" if recommended > current_limit else ""
-            memory_rows = [
-                row
-                for row in _select_resource_rows(evidence, node, "sample")
-                if get_float(row, "available_percent")
-            ]
-            text += (
-                f"; {get_float(memory_rows[-1], 'available_percent'):g} % of the memory was free"
-                if memory_rows
-                else ""
-            )
+            samples = _select_resource_rows(evidence, node, "sample")
+            memory_rows = [row for row in samples if get_float(row, "available_percent")]
+            if memory_rows:
+                text += f"; {get_float(memory_rows[-1], 'available_percent'):g} % of the memory was free"
             crash = _find_following_crash(rows, hits[-1])
             text += "; the process then exited" if crash else ""
             _, end = get_time_span(hits)

@@ -202,19 +202,13 @@ def _explain_stall(
     """Return the fault of a stall, a clause about it, and the lines that show it."""
     reports = _list_reports(history, stall)
     if waits := [one for one in reports if one.lacks not in ("", "peers")]:
-        return (
-            "chain-client-missing",
-            f"it is not connected to its {waits[-1].lacks}",
-            [waits[0].evidence, waits[-1].evidence],
-        )
+        detail = f"it is not connected to its {waits[-1].lacks}"
+        return "chain-client-missing", detail, [waits[0].evidence, waits[-1].evidence]
     if not _has_peers(history, stall):
         alone = [one for one in reports if one.lacks]
         # An execution client can get all its blocks from its consensus client.
-        before = [
-            one
-            for one in history.readings
-            if one.peers is not None and one.time < stall.start - 2 * history.block_s
-        ]
+        before = [one for one in history.readings if one.time < stall.start - 2 * history.block_s]
+        before = [one for one in before if one.peers is not None]
         if not alone or (before and not before[-1].peers and before[-1].time < history.progress_time):
             return "chain-stands", "", []
         refusals = [row for row in evidence.select("peer-lost") if "other_network" in row.keys]

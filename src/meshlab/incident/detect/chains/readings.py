@@ -282,19 +282,13 @@ class ReadingCollector:
             workload, _, machine = component.partition("@")
             designed = (one for one in self._designed if one.workload.name == workload)
             if probed := next((one for one in designed if machine in ("", one.machine)), None):
-                self._find(probed.role, probed.pod, probed.machine).heads["probe"] += [
-                    Reading(
-                        samples.epoch + sample.sent_at,
-                        sample.answer.get("height"),
-                        None
-                        if (lag := sample.answer.get("lag")) is None
-                        else lag * sample.answer.get("block_s", 0),
-                        is_running=sample.answered,
-                        evidence=f"{samples.source}:{sample.line}",
-                    )
-                    for sample in history
-                    if sample.outcome != "no-path"
-                ]
+                heads = self._find(probed.role, probed.pod, probed.machine).heads["probe"]
+                for sample in (sample for sample in history if sample.outcome != "no-path"):
+                    time, height = samples.epoch + sample.sent_at, sample.answer.get("height")
+                    lag = sample.answer.get("lag")
+                    age_s = None if lag is None else lag * sample.answer.get("block_s", 0)
+                    place = f"{samples.source}:{sample.line}"
+                    heads.append(Reading(time, height, age_s, is_running=sample.answered, evidence=place))
 
 
 def _name_after_file(file: str) -> str:

@@ -98,15 +98,8 @@ def detect_missed_upgrades(evidence: Evidence) -> Iterator[IncidentFinding]:
         timeouts = [row for row in rows if row.kind == "timeout"]
         start, _ = get_time_span(rejection.rows if rejection else (*unsupported_rows, *lag_rows, *timeouts))
         end = get_time_bounds(rejection.recovery) if rejection and rejection.recovery else None
-        proof = cite_rows(
-            [
-                unsupported_rows[0],
-                *(rejection.rows[::-1] if rejection else ()),
-                *lag_rows,
-                *timeouts,
-                *unsupported_rows,
-            ]
-        )
+        rejected_rows = rejection.rows[::-1] if rejection else ()
+        proof = cite_rows([unsupported_rows[0], *rejected_rows, *lag_rows, *timeouts, *unsupported_rows])
         kind = "missed-fork" if is_fork else "missed-upgrade"
         yield IncidentFinding(kind, get_workload_name(evidence, node), text, start, end, State.SYNCING, proof)
 
@@ -163,10 +156,8 @@ def _find_rejections(rows: Sequence[EvidenceRow]) -> Iterator[_BlockRejection]:
     rejected_rows = [row for row in rows if row.kind == "bad-block"]
     unit, blocks = "block", [row for row in rejected_rows if get_int(row, "block")]
     if not blocks:
-        unit, blocks = (
-            "slot",
-            [row for row in rejected_rows if get_int(row, "slot") and _is_state_mismatch(row)],
-        )
+        unit = "slot"
+        blocks = [row for row in rejected_rows if get_int(row, "slot") and _is_state_mismatch(row)]
     blocks = [row for row in blocks if row.dated] or blocks
     by_block = group_by(blocks, lambda row: get_int(row, unit))
     for block in dict.fromkeys(get_int(burst[-1], unit) for burst in split_bursts(blocks)):
@@ -182,10 +173,8 @@ def _describe_stall(rejection: _BlockRejection, rows: Sequence[EvidenceRow]) -> 
     last_row = rejection.rows[-1]
     stuck, rejects = ("was stuck", "rejected") if rejection.recovery else ("is stuck", "rejects")
     block = f"{rejection.unit} {rejection.block}"
-    text = (
-        f"{stuck} at {rejection.unit} {rejection.block - 1}{format_time_suffix(first_row, 'since')}: "
-        f"it {rejects} {block}"
-    )
+    text = f"{stuck} at {rejection.unit} {rejection.block - 1}{format_time_suffix(first_row, 'since')}"
+    text += f": it {rejects} {block}"
     if rejection.is_repeated:
         restarted = any(
             row.kind == "started" and row.dated and first_row.time < row.time < last_row.time for row in rows

@@ -155,16 +155,8 @@ def _derive_intervals(
 ) -> list[StateInterval]:
     """Return the states that the heights and the other reports show. Those reports reach as far as `bounds`."""
     limit_s = _get_limit(replica, block_time.seconds)
-    intervals = list(
-        replica_states.derive_states(
-            readings,
-            block_time.seconds,
-            limit_s=limit_s,
-            workload=replica.workload,
-            replica=replica.name,
-            machine=replica.machine,
-        )
-    )
+    subject = {"workload": replica.workload, "replica": replica.name, "machine": replica.machine}
+    intervals = list(replica_states.derive_states(readings, block_time.seconds, limit_s=limit_s, **subject))
     if block_time.may_be_lag:
         intervals = [
             replace(one, state=ReplicaState.UNKNOWN) if one.state is ReplicaState.FOLLOWING else one

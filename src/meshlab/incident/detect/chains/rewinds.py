@@ -74,9 +74,8 @@ def detect_rewinds(evidence: Evidence) -> Iterator[IncidentFinding]:
                 continue
             exit_row = _find_preceding_exit(evidence, node, rewind)
             text = f"{describe_node(rewind.rows_during[0], node)} "
-            text += (
-                f"{_describe_exit(exit_row)}{_describe_stop_timeout(rows, exit_row)} and " if exit_row else ""
-            )
+            if exit_row:
+                text += f"{_describe_exit(exit_row)}{_describe_stop_timeout(rows, exit_row)} and "
             if rewind.lost_state:
                 text += f"lost its in-memory state: head state missing at block {rewind.from_block:,}"
                 text += f"; it rewound {blocks:,} blocks, to {rewind.to_block:,}" if rewind.to_block else ""
@@ -91,18 +90,10 @@ def detect_rewinds(evidence: Evidence) -> Iterator[IncidentFinding]:
             kind = "unclean-shutdown" if is_unclean else "rewind"
             start = get_time_bounds(exit_row if exit_row and exit_row.dated else rewind.rows_during[0])
             end = get_time_bounds(caught_up) if caught_up else None
-            proof = cite_rows(
-                [
-                    *([exit_row] if exit_row else []),
-                    rewind.rows_during[0],
-                    *rewind.rows_after[:1],
-                    *rewind.rows_during,
-                    *unclean_rows,
-                ]
-            )
-            yield IncidentFinding(
-                kind, get_workload_name(evidence, node), text, start, end, State.SYNCING, proof
-            )
+            during, after = rewind.rows_during, rewind.rows_after
+            proof = cite_rows([exit_row, during[0], *after[:1], *during, *unclean_rows])
+            component = get_workload_name(evidence, node)
+            yield IncidentFinding(kind, component, text, start, end, State.SYNCING, proof)
 
 
 def _find_rewinds(rows: Sequence[EvidenceRow]) -> Iterator[_Rewind]:
@@ -125,9 +116,8 @@ def _find_preceding_exit(evidence: Evidence, node: ChainNodeKey, rewind: _Rewind
     rewind_row = rewind.rows_during[0]
     boots = [
         row
-        for row in evidence.select("booted")
-        if row.component == node.machine and row.t_lo < rewind_row.t_hi
-        if rewind_row.t_lo - row.t_hi < MAX_START_AFTER_BOOT_S
+        for row in evidence.select_component(node.machine, "booted")
+        if row.t_lo < rewind_row.t_hi and rewind_row.t_lo - row.t_hi < MAX_START_AFTER_BOOT_S
     ]
     exits = [row for row in sort_in_log_order([*rewind.rows_before, *boots]) if row.kind in _EXIT_KINDS]
     latest_exits = [

@@ -37,15 +37,11 @@ def list_memberships(evidence: Evidence) -> list[EtcdMembership]:
     ]
     logged_memberships = [
         EtcdMembership(frozenset(row.keys["voters"]), frozenset(row.keys.get("learners", ())), (row,))
-        for row in evidence.select("membership")
-        if row.actor == "etcd" and row.keys.get("voters")
+        for row in evidence.select("membership", by="etcd", having="voters")
     ]
     pre_incident_lists = [listing for listing in lists if is_from_before_incident(listing)]
-    return [
-        *pre_incident_lists,
-        *logged_memberships,
-        *(listing for listing in lists if listing not in pre_incident_lists),
-    ]
+    later_lists = [listing for listing in lists if listing not in pre_incident_lists]
+    return [*pre_incident_lists, *logged_memberships, *later_lists]
 
 
 def select_membership_changes(evidence: Evidence, change: str = "") -> list[EvidenceRow]:
@@ -53,11 +49,8 @@ def select_membership_changes(evidence: Evidence, change: str = "") -> list[Evid
 
     A ``returned`` member counts only if it can be one that had been removed.
     """
-    rows = [
-        row
-        for row in evidence.select("membership")
-        if row.keys.get("member") and row.keys.get("change") and change in ("", row.keys["change"])
-    ]
+    rows = evidence.select("membership", having="change")
+    rows = [row for row in rows if row.keys.get("member") and change in ("", row.keys["change"])]
     returned_rows = (row for row in rows if row.keys["change"] == "returned")
     live_members = {
         row.evidence
@@ -76,11 +69,8 @@ def _find_live_members(
     so it lacks members that joined later, and before the first snapshot it lacks all of them.
     """
     memberships = list_memberships(evidence)
-    last_peer_rows = {
-        row.keys.get("peer"): row
-        for row in evidence.select("peer-lost", "peer-back", by="etcd")
-        if row.component == machine
-    }
+    peer_rows = evidence.select("peer-lost", "peer-back", by="etcd")
+    last_peer_rows = {row.keys.get("peer"): row for row in peer_rows if row.component == machine}
     passes_health_check = any(
         row.keys.get("capture") == "service" and row.keys.get("name") == "etcd" and row.keys.get("healthy")
         for row in evidence.select_component(machine)

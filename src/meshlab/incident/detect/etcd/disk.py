@@ -35,12 +35,10 @@ def detect_slow_disks(evidence: Evidence) -> Iterator[IncidentFinding]:
         delay_s = max((float(row.keys["late"]) for row in rows if row.keys.get("late")), default=0.0)
         if syncs:
             longest = humanize_duration(max(row.took for row in syncs))
-            wait_text = (
-                f"{longest} for it"
-                if len(syncs) == 1
-                else f"for it {format_occurrences(len(syncs))}, up to {longest}"
-            )
-            text = f"the disk of {machine} is slow: etcd waited {wait_text}"
+            waited = f"{longest} for it"
+            if len(syncs) > 1:
+                waited = f"for it {format_occurrences(len(syncs))}, up to {longest}"
+            text = f"the disk of {machine} is slow: etcd waited {waited}"
         elif delay_s >= LATE_HEARTBEAT_S:
             text = f"etcd on {machine} was delayed by a slow disk or a busy CPU"
         else:

@@ -59,32 +59,23 @@ class LeaderTerm:
 def list_leader_terms(evidence: Evidence) -> list[LeaderTerm]:
     """Return the terms that had a leader, in ascending order."""
     by_number: dict[int, LeaderTerm] = {}
-    for row in evidence.select("election", "leader-known"):
+    for row in evidence.select(*_LEADER_KINDS, by="etcd"):
         number = row.keys.get("term")
         leader = row.keys.get("leader", row.keys.get("member"))
-        if row.actor != "etcd" or not row.dated or not isinstance(number, int) or not leader:
+        if not row.dated or not isinstance(number, int) or not leader:
             continue
         term = by_number.setdefault(number, LeaderTerm(number, evidence.resolve_name(leader), row))
         term.rows.append(row)
-        if (not _is_logged_by_leader(row), row.time) < (
-            not _is_logged_by_leader(term.start_row),
-            term.start_row.time,
-        ):
-            term.start_row = row
+        term.start_row = min(term.start_row, row, key=lambda one: (not _is_logged_by_leader(one), one.time))
         if row.keys.get("old"):
             term.previous_leader = evidence.resolve_name(row.keys["old"])
-    for row in evidence.select("leader-lost"):
-        if row.actor == "etcd" and row.keys.get("old"):
-            old_leader = evidence.resolve_name(row.keys["old"])
-            number = row.keys.get("term", 0)
-            # With pre-vote (etcd 3.5), the loss is logged in the old leader's term. Without it, in the next term.
-            later_terms = [
-                by_number[candidate]
-                for candidate in (number, number + 1)
-                if candidate in by_number and by_number[candidate].leader != old_leader
-            ]
-            if later_terms:
-                later_terms[0].previous_leader = later_terms[0].previous_leader or old_leader
+    for row in evidence.select("leader-lost", by="etcd", having="old"):
+        old_leader = evidence.resolve_name(row.keys["old"])
+        number = row.keys.get("term", 0)
+        # With pre-vote (etcd 3.5), the loss is logged in the old leader's term. Without it, in the next term.
+        terms = filter(None, map(by_number.get, (number, number + 1)))
+        if successor := next((term for term in terms if term.leader != old_leader), None):
+            successor.previous_leader = successor.previous_leader or old_leader
     ordered = [by_number[number] for number in sorted(by_number)]
     for term, next_term in pairwise(ordered):
         if next_term.number == term.number + 1:
@@ -119,10 +110,8 @@ def _report_elections(evidence: Evidence, new_terms: Sequence[LeaderTerm]) -> It
         loss = _find_leader_loss(evidence, term)
         text = f"{term.leader} became etcd leader in term {term.number}"
         if term.previous_leader and term.previous_leader != term.leader:
-            text += (
-                ", replacing "
-                f"{term.previous_leader}{' by leadership transfer' * _was_transferred(evidence, election_row)}"
-            )
+            text += f", replacing {term.previous_leader}"
+            text += " by leadership transfer" * _was_transferred(evidence, election_row)
         elif not term.previous_leader and (peers := _list_lost_peers(evidence, election_row)):
             text += f", after losing contact with {join_names(peers)}"
         if loss is None:
@@ -147,23 +136,16 @@ def detect_leaderless_members(evidence: Evidence) -> Iterator[IncidentFinding]:
         row for row in evidence.select(*_LEADERLESS_KINDS, *_LEADER_KINDS, by="etcd") if row.dated
     ]
     members = set(map(get_subject, leadership_rows))
-    leaderless_periods = [
-        rows
-        for _, rows in group_bursts(leadership_rows, get_subject, math.inf, _LEADER_KINDS)
-        if not rows.transient
-    ]
-    for periods in group_concurrent(leaderless_periods):
+    bursts = group_bursts(leadership_rows, get_subject, math.inf, _LEADER_KINDS)
+    for periods in group_concurrent(rows for _, rows in bursts if not rows.transient):
         names = sorted({get_subject(period[0]) for period in periods})
         rows = merge_bursts(periods)
         how_long = format_time_suffix(rows.recovery, "until") if rows.recovery else " at the end of the log"
         lost_quorum = any(period[0].kind == "no-quorum" for period in periods)
         text = f"{summarize_names(names)} had no etcd leader{how_long}{': too few members responded' * lost_quorum}"
         # A past outage is proven only while all of these members lacked a leader.
-        start = (
-            max(get_time_bounds(period[0]) for period in periods)
-            if rows.recovery
-            else get_time_bounds(rows[0])
-        )
+        onsets = [get_time_bounds(period[0]) for period in periods]
+        start = max(onsets) if rows.recovery else get_time_bounds(rows[0])
         end = min(filter(None, (period.open_end for period in periods)), default=None)
         all_leaderless = len(names) == len(members) > 1 and (end is None or start < end)
         state = None
@@ -182,10 +164,7 @@ _LEADER_KINDS = ("election", "leader-known")
 def _was_transferred(evidence: Evidence, election_row: EvidenceRow) -> bool:
     """Return whether an election was a leadership transfer, such as before a restart."""
     window_s = TRANSFER_WINDOW_S + election_row.uncertainty
-    return any(
-        row.actor == "etcd"
-        for row in evidence.select_near(election_row.time, window_s, window_s, "leader-transfer")
-    )
+    return bool(evidence.select_near(election_row.time, window_s, window_s, "leader-transfer", by="etcd"))
 
 
 def _find_leader_loss(evidence: Evidence, term: LeaderTerm) -> EvidenceRow | None:
@@ -206,11 +185,8 @@ def _find_leader_loss(evidence: Evidence, term: LeaderTerm) -> EvidenceRow | Non
 
 def _list_lost_peers(evidence: Evidence, election_row: EvidenceRow) -> list[str]:
     """Return the peers that a new leader lost just before its election."""
-    peer_losses = (
-        row
-        for row in evidence.select_near(election_row.time, LEADER_LOSS_WINDOW_S, 0.0, "peer-lost")
-        if row.source == election_row.source
-    )
+    nearby = evidence.select_near(election_row.time, LEADER_LOSS_WINDOW_S, 0.0, "peer-lost")
+    peer_losses = (row for row in nearby if row.source == election_row.source)
     return sorted(set(map(evidence.resolve_name, collect_values(peer_losses, "peer"))))
 
 

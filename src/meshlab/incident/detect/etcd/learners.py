@@ -35,12 +35,8 @@ def detect_stuck_learners(evidence: Evidence) -> Iterator[IncidentFinding]:
     waiting_machines = {}
     for name, burst in group_bursts(_extract_role_changes(evidence), get_subject, math.inf, ("promoted",)):
         if burst.recovery and not burst.transient:
-            yield build_finding(
-                "learner-stuck",
-                name,
-                f"{name} was a learner{format_time_suffix(burst.recovery, 'until')}",
-                burst,
-            )
+            text = f"{name} was a learner{format_time_suffix(burst.recovery, 'until')}"
+            yield build_finding("learner-stuck", name, text, burst)
         elif not burst.recovery and not (
             memberships and name in map(evidence.resolve_name, memberships[-1].voters)
         ):
@@ -74,10 +70,8 @@ def detect_stuck_learners(evidence: Evidence) -> Iterator[IncidentFinding]:
         text += '; etcd accepts no further learner ("too many learner members")'
     if memberships and memberships[-1].voters:
         voters = len(memberships[-1].voters)
-        text += (
-            f"; etcd has {format_count(voters, 'voter')}, "
-            f"{format_count(len(names), 'learner')}: {describe_tolerance(voters)}"
-        )
+        text += f"; etcd has {format_count(voters, 'voter')}, {format_count(len(names), 'learner')}"
+        text += f": {describe_tolerance(voters)}"
     kind = "learner-stuck" if refusals or duration_s >= NORMAL_PROMOTION_S else "membership"
     proof = cite_rows([*rows[:1], *blocked_rows[:2], *refusals[:1], *rows[1:]])
     yield IncidentFinding(kind, names[0], text, start, None, State.DEGRADED, proof)
@@ -103,18 +97,15 @@ def _measure_learner_duration_s(
     start, _ = get_time_span(rows)
     _, end = get_time_span(refusals)
     logged_s = end[0] - start[1] if end and start != UNKNOWN_TIME else 0.0
-    checks = (
-        row for row in evidence.select("unhealthy") if row.keys.get("learner") and row.component in learners
-    )
+    checks = (row for row in evidence.select("unhealthy", having="learner") if row.component in learners)
     return max([logged_s, *(get_float(row, "ago") for row in checks)])
 
 
 def _find_blocked_joins(evidence: Evidence) -> list[tuple[str, RowBurst]]:
     """Return the periods in which a node was refused as a further learner, until its etcd became healthy."""
-    rows = evidence.select("learner-stuck", "healthy", by="talos")
     relevant = (
         row
-        for row in rows
+        for row in evidence.select("learner-stuck", "healthy", by="talos")
         if row.keys.get("blocked") or (row.kind, row.keys.get("service")) == ("healthy", "etcd")
     )
     return group_bursts(sort_in_log_order(relevant), get_subject, math.inf, ("healthy",))

@@ -67,16 +67,11 @@ def detect_removed_running_members(evidence: Evidence) -> Iterator[IncidentFindi
         if any(row.keys.get("expelled") for row in rows):
             text += ': it logs "the member has been permanently removed from the cluster"'
         start, _ = get_time_span(removals or rows)
-        starts = [
-            row
-            for row in evidence.select("started")
-            if row.component == machine and row.keys.get("service") == "etcd" and row.t_hi > start[0]
-        ]
+        starts = evidence.select_component(machine, "started")
+        starts = [row for row in starts if row.keys.get("service") == "etcd" and row.t_hi > start[0]]
         if len(starts) > 1:
             text += f"; its etcd was started {format_occurrences(len(starts))} since and exits each time"
-        rejoined = bool(memberships) and machine in {
-            evidence.resolve_name(voter) for voter in memberships[-1].voters
-        }
+        rejoined = bool(memberships) and machine in map(evidence.resolve_name, memberships[-1].voters)
         if memberships:
             text += (
                 "; it is a member again" if rejoined else f"; {describe_quorum(len(memberships[-1].voters))}"
@@ -109,7 +104,7 @@ def detect_zombie_voters(evidence: Evidence) -> Iterator[IncidentFinding]:
         old_membership = next(
             (membership for membership in reversed(earlier_memberships) if not ids & membership.voters), None
         )
-        start_rows = [row for row in evidence.select("started") if row.component == machine]
+        start_rows = evidence.select_component(machine, "started")
         version = next(
             (row.keys[key] for row in start_rows for key in _VERSION_FIELDS if row.keys.get(key)), ""
         )
@@ -138,35 +133,25 @@ def detect_member_list_differences(evidence: Evidence) -> Iterator[IncidentFindi
     latest_membership = memberships[-1]
     old_membership = next(filter(is_from_before_incident, memberships), None)
     if old_membership and old_membership is not latest_membership:
-        added = sorted(
-            evidence.resolve_name(member)
-            for member in latest_membership.voters - old_membership.voters - explained_ids
-        )
-        removed = sorted(
-            evidence.resolve_name(member)
-            for member in old_membership.voters - latest_membership.voters - explained_ids
-        )
+        new_voters = sorted(latest_membership.voters - old_membership.voters - explained_ids)
+        old_voters = old_membership.voters - latest_membership.voters - explained_ids
+        added = sorted(map(evidence.resolve_name, new_voters))
+        removed = sorted(map(evidence.resolve_name, old_voters))
         if added or removed:
             text = f"etcd's voters known before: {len(old_membership.voters)}, after: {len(latest_membership.voters)}"
-            text += f"; {join_names(added)} joined" * bool(added) + f"; {join_names(removed)} left" * bool(
-                removed
-            )
+            text += f"; {join_names(added)} joined" if added else ""
+            text += f"; {join_names(removed)} left" if removed else ""
             proof = cite_rows([latest_membership.rows[0], old_membership.rows[0]])
             text += f"; {describe_quorum(len(latest_membership.voters))}"
             # For each removed voter, one unknown new voter may be its replacement.
-            new_voters = sorted(latest_membership.voters - old_membership.voters - explained_ids)
             dead_voters = tuple(
                 member for member in new_voters if evidence.resolve_name(member) not in evidence.topology
             )[len(removed) :]
             yield IncidentFinding(
                 "membership", "etcd", text, proof=proof, fault="members-differ", dead_voters=dead_voters
             )
-    unstarted = [
-        row
-        for row in latest_membership.rows
-        if row.keys.get("status") == "unstarted" and not row.keys["learner"]
-    ]
-    unstarted = [row for row in unstarted if row.keys["member"] not in explained_ids]
+    unstarted = [row for row in latest_membership.rows if row.keys.get("status") == "unstarted"]
+    unstarted = [row for row in unstarted if not (row.keys["learner"] or row.keys["member"] in explained_ids)]
     if unstarted:
         names = join_names(sorted(evidence.resolve_name(row.keys["member"]) for row in unstarted))
         text = f"{names} never started as a member of etcd but still counts as a voter"
@@ -202,12 +187,8 @@ def detect_cluster_id_mismatches(evidence: Evidence) -> Iterator[IncidentFinding
     ):
         machines = sorted({row.component for row in rows})
         text = f"{summarize_names(machines)} and a peer reject each other: they belong to different etcd clusters"
-        yield build_finding(
-            "second-cluster",
-            "etcd",
-            f"{text} ({join_names(collect_values(rows, *_REMOTE_ID_FIELDS, *_LOCAL_ID_FIELDS))})",
-            rows,
-        )
+        text += f" ({join_names(collect_values(rows, *_REMOTE_ID_FIELDS, *_LOCAL_ID_FIELDS))})"
+        yield build_finding("second-cluster", "etcd", text, rows)
 
 
 # Cluster id fields in etcd's JSON and text log formats.
@@ -257,12 +238,9 @@ def _find_readdition(evidence: Evidence, removal: EvidenceRow) -> EvidenceRow | 
     """Return the row in the same log that adds the machine again right after its removal, if any."""
     machine = evidence.resolve_name(removal.keys["member"])
     for row in evidence.select_near(removal.time, 0.0, _READD_WINDOW_S, "membership"):
-        is_addition = row.source == removal.source and row.keys.get("change") == "added"
-        if (
-            is_addition
-            and row.line > removal.line
-            and evidence.resolve_name(row.keys.get("member")) == machine
-        ):
+        is_later = row.source == removal.source and row.line > removal.line
+        is_addition = is_later and row.keys.get("change") == "added"
+        if is_addition and evidence.resolve_name(row.keys.get("member")) == machine:
             return row
     return None
 

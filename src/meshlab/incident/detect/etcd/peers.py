@@ -34,9 +34,7 @@ def detect_lost_peers(evidence: Evidence) -> Iterator[IncidentFinding]:
     failure.
     """
     peer_rows = [
-        row
-        for row in evidence.select("peer-lost", "peer-back", by="etcd")
-        if row.dated and row.keys.get("peer")
+        row for row in evidence.select("peer-lost", "peer-back", by="etcd", having="peer") if row.dated
     ]
 
     def get_peer(row: EvidenceRow) -> str:
@@ -69,11 +67,8 @@ def detect_lost_peers(evidence: Evidence) -> Iterator[IncidentFinding]:
         later_terms = [
             term for term in elections if onsets[-1].time < term.start_row.time and not rows.recovery
         ]
-        text += (
-            f"; {later_terms[-1].leader} has been leader since (term {later_terms[-1].number})"
-            if later_terms
-            else ""
-        )
+        if later_terms:
+            text += f"; {later_terms[-1].leader} has been leader since (term {later_terms[-1].number})"
         if rows.recovery:
             text += format_time_suffix(rows.recovery, "until")
         elif voter_count and (later_terms or len(reporters) > voter_count // 2):
@@ -123,15 +118,8 @@ def detect_lost_peers_in_metrics(evidence: Evidence) -> Iterator[IncidentFinding
         end = (
             (last_failure_at - SCRAPE_INTERVAL_S, last_failure_at + SCRAPE_INTERVAL_S) if recovered else None
         )
-        yield IncidentFinding(
-            "peer-lost",
-            failed_scrape.component,
-            text,
-            start,
-            end,
-            State.DEGRADED,
-            cite_rows([failed_scrape, *nearby_events]),
-        )
+        proof = cite_rows([failed_scrape, *nearby_events])
+        yield IncidentFinding("peer-lost", failed_scrape.component, text, start, end, State.DEGRADED, proof)
 
 
 def _has_logged_since(evidence: Evidence, machine: str, peer_loss: EvidenceRow) -> bool:

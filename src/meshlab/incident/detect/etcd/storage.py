@@ -27,11 +27,8 @@ def detect_nospace_alarms(evidence: Evidence) -> Iterator[IncidentFinding]:
     omni_lines = {
         match.row.evidence for match in evidence.signature_matches if match.fault.id == "omni-etcd-full"
     }
-    client_rows = [
-        row
-        for row in evidence.select("nospace")
-        if row.actor != "etcd" and row.keys.get("database") and row.evidence not in omni_lines
-    ]
+    database_rows = evidence.select("nospace", having="database")
+    client_rows = [row for row in database_rows if row.actor != "etcd" and row.evidence not in omni_lines]
     for members, rows in _find_alarm_periods(evidence, "NOSPACE", server_rows + client_rows):
         location = f" on {join_names(members)}" if members else ""
         text = f"etcd rejects writes: alarm NOSPACE{location}; reads and elections still work"
@@ -68,11 +65,9 @@ def detect_damaged_data(evidence: Evidence) -> Iterator[IncidentFinding]:
     ):
         # "counted" is the Raft index that the member had acknowledged, but that its log no longer reaches.
         lost_entry_rows = [row for row in rows if row.keys.get("counted")]
-        startup_rows = (
-            evidence.select_near(lost_entry_rows[0].time, MAX_STARTUP_S, 0.0, "state")
-            if lost_entry_rows and lost_entry_rows[0].dated
-            else []
-        )
+        startup_rows = []
+        if lost_entry_rows and lost_entry_rows[0].dated:
+            startup_rows = evidence.select_near(lost_entry_rows[0].time, MAX_STARTUP_S, 0.0, "state")
         truncations = [row for row in startup_rows if row.keys.get("cut") and row.component == machine]
         if lost_entry_rows:
             acked_index = lost_entry_rows[0].keys["counted"]

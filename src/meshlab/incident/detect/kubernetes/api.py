@@ -24,9 +24,7 @@ def detect_etcd_client_faults(evidence: Evidence) -> Iterator[IncidentFinding]:
     Before 3.4, the etcd client verified every member's certificate against the name of its first endpoint
     (kubernetes/kubernetes#72102). While that member is down, the client rejects all the others.
     """
-    for crashes in split_bursts(
-        row for row in evidence.select("crash", by="kube-apiserver") if row.keys.get("cause")
-    ):
+    for crashes in split_bursts(evidence.select("crash", by="kube-apiserver", having="cause")):
         end = (get_time_span(crashes)[1] or UNKNOWN_TIME)[1]
         past_terms = [term for term in list_leader_terms(evidence) if term.start_row.t_lo < end]
         leader_losses = evidence.select("leader-lost", "no-leader", "no-quorum", by="etcd")
@@ -34,40 +32,21 @@ def detect_etcd_client_faults(evidence: Evidence) -> Iterator[IncidentFinding]:
             past_terms[-1].start_row.time < row.time < end + BURST_GAP_S for row in leader_losses
         ):
             continue
-        text = (
-            f"kube-apiserver on {join_names(sorted(set(map(get_subject, crashes))))} cannot connect to etcd,"
-        )
+        machines = join_names(sorted(set(map(get_subject, crashes))))
+        text = f"kube-apiserver on {machines} cannot connect to etcd,"
         text += f" although {past_terms[-1].leader} is its leader (term {past_terms[-1].number})"
-        links = (row for row in evidence.select("peer-lost", "peer-back", by="etcd") if row.t_lo < end)
-        peer_states = {
-            evidence.resolve_name(row.keys["peer"]): row.kind for row in links if row.keys.get("peer")
-        }
+        links = evidence.select("peer-lost", "peer-back", by="etcd", having="peer")
+        peer_states = {evidence.resolve_name(row.keys["peer"]): row.kind for row in links if row.t_lo < end}
         if count := count_voters(evidence) or max(map(_count_endpoints, crashes)):
             text += f"; {describe_quorum(count, list(peer_states.values()).count('peer-lost'))}"
         rejections = (row for row in evidence.select_around(crashes, "certificate") if row.keys.get("remote"))
-        name_mismatch = next(
-            (
-                row
-                for row in rejections
-                if row.keys.get("server-name") and _is_server_name_mismatch(evidence, row)
-            ),
-            None,
-        )
+        name_mismatch = next((row for row in rejections if _is_server_name_mismatch(evidence, row)), None)
         if name_mismatch:
             expected = evidence.resolve_name(name_mismatch.keys["server-name"])
-            text += (
-                f"; its client reaches {name_mismatch.component} but "
-                f"expects the certificate of {expected}: bad certificate"
-            )
-        yield build_finding(
-            "client-fault",
-            "kubernetes-api",
-            text,
-            crashes,
-            *crashes[:2],
-            name_mismatch,
-            past_terms[-1].start_row,
-        )
+            text += f"; its client reaches {name_mismatch.component}"
+            text += f" but expects the certificate of {expected}: bad certificate"
+        cited_rows = (*crashes[:2], name_mismatch, past_terms[-1].start_row)
+        yield build_finding("client-fault", "kubernetes-api", text, crashes, *cited_rows)
 
 
 def _count_endpoints(row: EvidenceRow) -> int:
@@ -78,6 +57,8 @@ def _count_endpoints(row: EvidenceRow) -> int:
 
 def _is_server_name_mismatch(evidence: Evidence, row: EvidenceRow) -> bool:
     """Return whether a client connected to one member with the TLS server name of another."""
+    if not row.keys.get("server-name"):
+        return False
     expected = evidence.resolve_name(row.keys["server-name"])
     address = evidence.names.find_address(row.component)
     return expected != row.component and (not is_address(expected) or expected != address)

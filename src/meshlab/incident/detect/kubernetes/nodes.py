@@ -69,15 +69,8 @@ def _report_deletion(evidence: Evidence, machine: str, rows: Sequence[EvidenceRo
     if any(row.kind == "state" and row.severity == "error" and row.keys.get("node") for row in kubelet_rows):
         text += " and cannot find its Node"
     fault = "deleted-by-controller" if deleter.startswith(CONTROLLER_USER_PREFIXES) or by_cloud else "deleted"
-    return build_finding(
-        fault,
-        machine,
-        text,
-        rows,
-        *rows,
-        registration_pair[0] if registration_pair else None,
-        *kubelet_rows[:1],
-    )
+    registration = registration_pair[0] if registration_pair else None
+    return build_finding(fault, machine, text, rows, *rows, registration, *kubelet_rows[:1])
 
 
 def _format_gap(seconds: float) -> str:
@@ -91,12 +84,8 @@ def _find_deleter(rows: Sequence[EvidenceRow]) -> str:
 
 
 def _is_node(row: EvidenceRow) -> bool:
-    object_name = str(row.keys.get("object", ""))
-    return (
-        row.keys.get("resource") == "nodes"
-        or object_name.lower() == "node"
-        or object_name.startswith("node/")
-    )
+    name = str(row.keys.get("object", ""))
+    return row.keys.get("resource") == "nodes" or name.lower() == "node" or name.startswith("node/")
 
 
 def _find_registration(
@@ -123,14 +112,11 @@ def detect_lease_failures(evidence: Evidence) -> Iterator[IncidentFinding]:
     The machine may be healthy. The kubelet uses a single API connection, and keeps a dead one until TCP times
     out after up to 15 minutes (kubernetes/kubernetes#87615).
     """
-    failure_rows = (
-        row for row in evidence.select("lease", by="kubelet") if row.severity in ("error", "warning")
+    rows_of_lease = evidence.select("lease", by="kubelet")
+    failures = (
+        row for row in rows_of_lease if row.severity in ("error", "warning") and not row.keys.get("stale")
     )
-    for machine, rows in group_bursts(
-        deduplicate_rows(row for row in failure_rows if not row.keys.get("stale")),
-        get_subject,
-        MAX_RETRY_GAP_S,
-    ):
+    for machine, rows in group_bursts(deduplicate_rows(failures), get_subject, MAX_RETRY_GAP_S):
         if rows.seconds >= NODE_GRACE_PERIOD_S:
             label = "the kubelet" if machine == "kubelet" else f"the kubelet on {machine}"
             text = f"{label} could not renew its lease for {humanize_duration(round(rows.seconds))}"

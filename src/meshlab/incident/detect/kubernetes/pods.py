@@ -34,19 +34,14 @@ def detect_transient_waits(evidence: Evidence) -> Iterator[IncidentFinding]:
     attachments_by_volume = {name: row for row in attaches for name in _VOLUME_PATTERN.findall(row.text)}
     pending_rows = deduplicate_rows(evidence.select("pending"))
     if rows := _find_normal_scheduling_delays(evidence, pending_rows):
-        text = (
-            f"scheduling of {summarize_names(sorted(set(map(get_pod_name, rows))), 2)} "
-            "succeeded after a normal delay"
-        )
-        yield IncidentFinding(
-            "false-alarm", "pods", text, *get_time_span(rows), None, cite_rows(rows, len(rows))
-        )
+        pods = summarize_names(sorted(set(map(get_pod_name, rows))), 2)
+        text = f"scheduling of {pods} succeeded after a normal delay"
+        proof = cite_rows(rows, len(rows))
+        yield IncidentFinding("false-alarm", "pods", text, *get_time_span(rows), proof=proof)
     for row in pending_rows:
         if _was_attached_later(row, attachments_by_volume):
             text = f"a pod waited for a volume that was then attached: {shorten_text(row.text)}"
-            yield IncidentFinding(
-                "false-alarm", "pods", text, get_time_bounds(row), None, None, cite_rows([row])
-            )
+            yield IncidentFinding("false-alarm", "pods", text, get_time_bounds(row), proof=cite_rows([row]))
 
 
 def _find_normal_scheduling_delays(

@@ -72,6 +72,10 @@ class InstanceShutdown:
         powered_off_rows = (row for row in self.rows if row.keys.get("state") in ("terminated", "stopped"))
         return next(powered_off_rows, self.rows[-1])
 
+    @property
+    def verb(self) -> str:
+        return "stopped" if self.final_row.keys["became"] == "stopped" else "terminated"
+
 
 def detect_shutdowns(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect instances that Auto Scaling, a user or AWS stopped or terminated, with the stated reason.
@@ -84,13 +88,10 @@ def detect_shutdowns(evidence: Evidence) -> Iterator[IncidentFinding]:
         find_shutdowns(evidence),
         key=lambda shutdown: shutdown.final_row.time if shutdown.final_row.dated else math.inf,
     ):
-        name = shutdown.name
+        name, final_row = shutdown.name, shutdown.final_row
         kind, text = attribute_shutdown(evidence, shutdown)
-        text += (
-            f"; it was off{format_time_suffix(shutdown.final_row, 'by')}"
-            if shutdown.final_row.keys.get("state")
-            else ""
-        )
+        if final_row.keys.get("state"):
+            text += f"; it was off{format_time_suffix(final_row, 'by')}"
         was_member = _was_member(evidence, shutdown)
         text += "; etcd lost a voter with it" if was_member else ""
         launch = _find_replacement(evidence, shutdown, used_launches)
@@ -103,34 +104,15 @@ def detect_shutdowns(evidence: Evidence) -> Iterator[IncidentFinding]:
             if shutdown.activity and row.evidence == shutdown.activity.evidence
         ]
         start, until = get_time_span([*decisions, *shutdown.rows])
-        proof = cite_rows(
-            [row for row in (shutdown.activity, shutdown.call, shutdown.final_row, launch) if row]
-        )
-        yield IncidentFinding(
-            kind, name, text, start, until, None, tuple(dict.fromkeys((*proof, *cite_rows(shutdown.rows))))
-        )
-        if shutdown.final_row.actor == "termination-handler":  # it logs before the instance is down
+        proof = (*cite_rows([shutdown.activity, shutdown.call, final_row, launch]), *cite_rows(shutdown.rows))
+        yield IncidentFinding(kind, name, text, start, until, proof=tuple(dict.fromkeys(proof)))
+        if final_row.actor == "termination-handler":  # it logs before the instance is down
             continue
-        relaunch = next(
-            (
-                row
-                for row in find_launches(evidence)
-                if row.component == name and measure_gap(shutdown.final_row, row)[0] > 0
-            ),
-            None,
-        )
-        verb = "stopped" if shutdown.final_row.keys["became"] == "stopped" else "terminated"
-        until = get_time_bounds(relaunch) if relaunch else None
-        down_text = f"{name} is off: its instance was {verb}"
-        yield IncidentFinding(
-            "instance",
-            name,
-            down_text,
-            get_time_bounds(shutdown.final_row),
-            until,
-            State.DOWN,
-            cite_rows([shutdown.final_row]),
-        )
+        launches = (row for row in find_launches(evidence) if row.component == name)
+        until = next((get_time_bounds(row) for row in launches if measure_gap(final_row, row)[0] > 0), None)
+        text = f"{name} is off: its instance was {shutdown.verb}"
+        start = get_time_bounds(final_row)
+        yield IncidentFinding("instance", name, text, start, until, State.DOWN, cite_rows([final_row]))
 
 
 def find_shutdowns(evidence: Evidence) -> list[InstanceShutdown]:
@@ -154,47 +136,32 @@ def attribute_shutdown(evidence: Evidence, shutdown: InstanceShutdown) -> tuple[
     activity = shutdown.activity
     call = shutdown.call
     reason_code = str(activity.keys.get("why", "")) if activity else ""
-    verb = "stopped" if shutdown.final_row.keys["became"] == "stopped" else "terminated"
+    name, verb = shutdown.name, shutdown.verb
     if call and not call.keys.get("service") and reason_code in ("", "request"):
-        text = f"{call.keys['actor']} {verb} {shutdown.name} ({call.keys['event']}){format_time_suffix(call)}"
+        text = f"{call.keys['actor']} {verb} {name} ({call.keys['event']}){format_time_suffix(call)}"
         return "terminated-by-person", text
-    failed_checks = [
-        row
-        for row in evidence.select("unhealthy")
-        if row.component == shutdown.name and "instance" in row.keys
-    ]
+    failed_checks = [row for row in evidence.select_component(name, "unhealthy") if "instance" in row.keys]
     if activity:
         reason = _REASON_TEXTS.get(reason_code, "").format(group=activity.keys["group"])
-        text = f"{AUTO_SCALING_ACTOR} {verb} {shutdown.name}{format_time_suffix(activity)}" + (
-            f" {reason}" if reason else ""
-        )
+        text = f"{AUTO_SCALING_ACTOR} {verb} {name}{format_time_suffix(activity)}"
+        text += f" {reason}" if reason else ""
         if reason_code in _ROUTINE_REASONS and not failed_checks:
             text += ": it was healthy, so this is not a hardware fault"
         checks = collect_values(failed_checks, "check") if reason_code == "unhealthy" else []
         return "terminated-by-asg", text + f" ({', '.join(checks)})" * bool(checks)
     if call:
         kind = "terminated-by-asg" if call.keys["actor"] == AUTO_SCALING_ACTOR else "terminated-by-aws"
-        return (
-            kind,
-            f"{call.keys['actor']} {verb} {shutdown.name}{format_time_suffix(call)} for an unknown reason",
-        )
+        return kind, f"{call.keys['actor']} {verb} {name}{format_time_suffix(call)} for an unknown reason"
     initiator = next((str(row.keys["by"]) for row in shutdown.rows if row.keys.get("by")), "")
     if initiator in _KIND_AND_TEXT_BY_INITIATOR:
         kind, text = _KIND_AND_TEXT_BY_INITIATOR[initiator]
-        return kind, f"{shutdown.name} {text}"
-    spot_notice = _find_notice(evidence, shutdown.name, _SPOT_NOTICE_PATTERN)
-    scheduled = _find_notice(evidence, shutdown.name, _SCHEDULED_EVENT_PATTERN)
-    if spot_notice:
-        return (
-            "terminated-by-aws",
-            f"AWS reclaimed the Spot instance of {shutdown.name} after a notice{format_time_suffix(spot_notice)}",
-        )
-    if scheduled:
-        return (
-            "terminated-by-aws",
-            f"AWS {verb} {shutdown.name} as it had announced: {scheduled.keys['event']}",
-        )
-    return "instance", f"the instance of {shutdown.name} was {verb}; the evidence does not show by whom"
+        return kind, f"{name} {text}"
+    if notice := _find_notice(evidence, name, _SPOT_NOTICE_PATTERN):
+        text = f"AWS reclaimed the Spot instance of {name} after a notice{format_time_suffix(notice)}"
+        return "terminated-by-aws", text
+    if notice := _find_notice(evidence, name, _SCHEDULED_EVENT_PATTERN):
+        return "terminated-by-aws", f"AWS {verb} {name} as it had announced: {notice.keys['event']}"
+    return "instance", f"the instance of {name} was {verb}; the evidence does not show by whom"
 
 
 def detect_impaired_instances(evidence: Evidence) -> Iterator[IncidentFinding]:
@@ -204,7 +171,7 @@ def detect_impaired_instances(evidence: Evidence) -> Iterator[IncidentFinding]:
     point to the guest OS (EC2 user guide, "Status checks").
     """
     shut_down = {shutdown.name for shutdown in find_shutdowns(evidence)}
-    check_rows = (row for row in evidence.select("unhealthy", by="ec2") if row.keys.get("check"))
+    check_rows = evidence.select("unhealthy", by="ec2", having="check")
     # A passing check has no timestamp, but a later ImpairedSince shows that it passed in between.
     periods = [
         burst for _, burst in group_bursts(check_rows, lambda row: (get_subject(row), row.keys["check"]))
@@ -212,17 +179,10 @@ def detect_impaired_instances(evidence: Evidence) -> Iterator[IncidentFinding]:
     for name, past_failures in group_bursts(
         sort_rows(row for burst in periods if burst.lapsed for row in burst), get_subject
     ):
-        text = (
-            f"{name} failed its EC2 status checks ({summarize_names(collect_values(past_failures, 'check'))})"
-        )
-        yield build_finding(
-            "instance-impaired",
-            name,
-            text,
-            past_failures,
-            end=get_time_span(past_failures)[1],
-            state=State.DEGRADED,
-        )
+        checks = collect_values(past_failures, "check")
+        text = f"{name} failed its EC2 status checks ({summarize_names(checks)})"
+        _, end = get_time_span(past_failures)
+        yield build_finding("instance-impaired", name, text, past_failures, end=end, state=State.DEGRADED)
     failed_checks = list(sort_rows(row for burst in periods if not burst.lapsed for row in burst))
     scheduled = [row for row in evidence.select("instance") if _matches_event(row, _SCHEDULED_EVENT_PATTERN)]
     for name, rows in group_by(
@@ -232,11 +192,9 @@ def detect_impaired_instances(evidence: Evidence) -> Iterator[IncidentFinding]:
         events = collect_values(
             (row for row in rows if _matches_event(row, _SCHEDULED_EVENT_PATTERN)), "event"
         )
-        text = (
-            f"fails its EC2 status checks ({summarize_names(checks)})"
-            if checks
-            else "has a scheduled EC2 event"
-        )
+        text = "has a scheduled EC2 event"
+        if checks:
+            text = f"fails its EC2 status checks ({summarize_names(checks)})"
         text += f"; announced: {summarize_names(events)}" if events else ""
         state = State.DEGRADED if checks else None
         yield build_finding("instance-impaired", name, f"{name} {text}", rows[:1], *rows, state=state)
@@ -275,14 +233,7 @@ def _matches_event(row: EvidenceRow, pattern: re.Pattern[str]) -> bool:
 
 def _find_notice(evidence: Evidence, name: str, pattern: re.Pattern[str]) -> EvidenceRow | None:
     """Return the first AWS event for an instance that matches a pattern."""
-    return next(
-        (
-            row
-            for row in evidence.select("instance")
-            if row.component == name and _matches_event(row, pattern)
-        ),
-        None,
-    )
+    return next((row for row in evidence.select_component(name) if _matches_event(row, pattern)), None)
 
 
 def _find_replacement(
@@ -290,18 +241,12 @@ def _find_replacement(
 ) -> EvidenceRow | None:
     """Return the launch that replaced an instance in its group. `used_launches` holds the ids of rows to skip."""
     group = next((row.keys["group"] for row in shutdown.rows if row.keys.get("group")), None)
-    candidates = (
-        row
-        for row in find_launches(evidence)
-        if row.component != shutdown.name and id(row) not in used_launches
-    )
-    nearby_launches = (
-        row
-        for row in candidates
-        if max(measure_gap(shutdown.final_row, row)[0], measure_gap(row, shutdown.final_row)[0])
-        <= REPLACEMENT_WINDOW_S
-    )
-    return next((row for row in nearby_launches if group and row.keys.get("group") == group), None)
+    for row in find_launches(evidence) if group else ():
+        is_candidate = row.component != shutdown.name and id(row) not in used_launches
+        gap_s = max(measure_gap(shutdown.final_row, row)[0], measure_gap(row, shutdown.final_row)[0])
+        if is_candidate and gap_s <= REPLACEMENT_WINDOW_S and row.keys.get("group") == group:
+            return row
+    return None
 
 
 def _describe_replacement(evidence: Evidence, launch: EvidenceRow, was_member: bool) -> str:
@@ -313,13 +258,9 @@ def _describe_replacement(evidence: Evidence, launch: EvidenceRow, was_member: b
         row for row in evidence.rows if row.actor == "etcd" and row.dated and measure_gap(launch, row)[0] > 0
     ]
     aliases = collect_values(evidence.select("membership"), "whom", "member", "name", "urls")
-    if (
-        not was_member
-        or not later_etcd_rows
-        or any(evidence.resolve_name(alias) == name for alias in aliases)
-    ):
-        return text
-    return f"{text}, which the logs do not show joining etcd"
+    if was_member and later_etcd_rows and name not in map(evidence.resolve_name, aliases):
+        text += ", which the logs do not show joining etcd"
+    return text
 
 
 def _was_member(evidence: Evidence, shutdown: InstanceShutdown) -> bool:
@@ -327,9 +268,6 @@ def _was_member(evidence: Evidence, shutdown: InstanceShutdown) -> bool:
     groups = [group for group in evidence.topology.raft_groups if group.engine == "etcd"]
     if groups:
         return any(shutdown.name in group.voters for group in groups)
-    gaps = [
-        measure_gap(shutdown.final_row, row)
-        for row in evidence.select("peer-lost")
-        if row.actor == "etcd" and row.dated
-    ]
+    losses = evidence.select("peer-lost", by="etcd")
+    gaps = [measure_gap(shutdown.final_row, row) for row in losses if row.dated]
     return any(min_s >= -PEER_LOSS_WINDOW_S and max_s <= PEER_LOSS_WINDOW_S for min_s, max_s in gaps)

@@ -8,6 +8,7 @@ from dataclasses import replace
 from itertools import pairwise
 
 from meshlab.base.units import humanize_bytes, humanize_duration
+from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import build_finding, group_bursts, group_by, split_bursts
 from meshlab.incident.detect.chains.nodes import (
     ChainNodeKey,
@@ -82,9 +83,7 @@ def detect_oom_kills(evidence: Evidence) -> Iterator[IncidentFinding]:
             state = State.DOWN
             restart = next((row for row in starts if row.dated and row.time > last_kill.time), None)
             end = get_time_bounds(restart) if restart else None
-        component = (
-            get_workload_name(evidence, ChainNodeKey(chain_name, host)) if chain_name else host or process
-        )
+        component = _get_component(evidence, process, host)
         proof = cite_rows([*(kill[0] for kill in kills), *(row for kill in kills for row in kill[1:])])
         finding = IncidentFinding("oom-kill", component, text, start, end, state, proof, count=kill_count)
         if hit_container_limit:
@@ -140,13 +139,15 @@ def detect_unexplained_sigkills(evidence: Evidence) -> Iterator[IncidentFinding]
         location = "" if host in ("", process) else f" on {host}"
         text = f"{process}{location} was killed with SIGKILL {format_occurrences(len(rows))}"
         text += "; the logs show no OOM kill"
-        chain_name = identify_process_chain(evidence, process, host)
-        component = (
-            get_workload_name(evidence, ChainNodeKey(chain_name, host)) if chain_name else host or process
-        )
+        component = _get_component(evidence, process, host)
         yield IncidentFinding(
             "killed", component, text, *get_time_span(rows), None, cite_rows(rows), "killed"
         )
+
+
+def _get_component(evidence: Evidence, process: str, host: str) -> str:
+    chain_name = identify_process_chain(evidence, process, host)
+    return get_workload_name(evidence, ChainNodeKey(chain_name, host)) if chain_name else host or process
 
 
 def _is_at_cgroup_limit(evidence: Evidence, kill: Kill) -> bool:
@@ -183,12 +184,8 @@ def _find_kill_bursts(evidence: Evidence) -> Iterator[tuple[tuple[str, str], lis
     """Yield kills by machine, process and burst."""
     for (host, process), kills in sorted(_group_kills(evidence).items()):
         by_row = {id(kill[0]): kill for kill in kills}
-        rows = [kill[0] for kill in kills]
-        for burst in (
-            split_bursts(rows, CHAIN_CRASH_LOOP_GAP_S)
-            if identify_process_chain(evidence, process, host)
-            else split_bursts(rows)
-        ):
+        max_gap_s = CHAIN_CRASH_LOOP_GAP_S if identify_process_chain(evidence, process, host) else BURST_GAP_S
+        for burst in split_bursts((kill[0] for kill in kills), max_gap_s):
             yield (host, process), [by_row[id(row)] for row in burst]
 
 
@@ -287,7 +284,7 @@ def _describe_missing_cleanup(
     The absence counts only if the log has other datapoints from that period.
     """
     chain = CHAINS.get(identify_chain(process))
-    points = [row for row in evidence.select("sample") if row.keys.get("point")]
+    points = evidence.select("sample", having="point")
     if chain is None or not chain.cleanup_datapoint or not points:
         return ""
     for kill in kills:

@@ -43,10 +43,8 @@ def detect_oom_controller_kills(evidence: Evidence) -> Iterator[IncidentFinding]
         victims = sorted({name for row in rows for name in _extract_program_names(row.keys.get("processes"))})
         victim = summarize_names(victims) or "a pod"
         location_suffix = f" on {machine}" if machine != "talos" else ""
-        text = (
-            f"the Talos OOM controller ({OOM_CONTROLLER}) killed "
-            f"{victim}{location_suffix} {format_occurrences(len(kills))} with SIGKILL"
-        )
+        text = f"the Talos OOM controller ({OOM_CONTROLLER}) killed {victim}{location_suffix}"
+        text += f" {format_occurrences(len(kills))} with SIGKILL"
         if memory_sample := _find_free_memory_sample(evidence, machine, kills):
             text += f"; memory was free: {humanize_bytes(float(memory_sample.keys['value']))}"
         victim_rows = (row for row in rows if row.keys.get("processes"))
@@ -61,10 +59,8 @@ def detect_restart_loops(evidence: Evidence) -> Iterator[IncidentFinding]:
     An exit ``without error`` is unexpected too (pkg/system/runner/restart). A single exit and start is a normal
     restart or boot.
     """
-    events = (
-        row for row in evidence.select("started", "stopped", "crash", by="talos") if row.keys.get("service")
-    )
-    events = (row for row in events if row.kind != "started" or row.keys.get("pid"))
+    service_rows = evidence.select("started", "stopped", "crash", by="talos", having="service")
+    events = (row for row in service_rows if row.kind != "started" or row.keys.get("pid"))
     for (machine, service), rows in group_bursts(deduplicate_rows(events), _get_service_key):
         starts = [row for row in rows if row.kind == "started"]
         exits = [row for row in rows if row.kind != "started"]
@@ -77,15 +73,8 @@ def detect_restart_loops(evidence: Evidence) -> Iterator[IncidentFinding]:
         text += f" within {humanize_duration(round(rows.seconds))}" if rows.seconds > 0 else ""
         text += f" and exited {format_occurrences(len(exits))}"
         proof = cite_rows([(unexpected_exits or exits)[-1], *starts])
-        yield build_finding(
-            "crash",
-            machine,
-            text,
-            rows,
-            proof=proof,
-            count=len(starts),
-            details={"service": service, "program": service},
-        )
+        details = {"service": service, "program": service}
+        yield build_finding("crash", machine, text, rows, proof=proof, count=len(starts), details=details)
 
 
 def detect_unhealthy_services(evidence: Evidence) -> Iterator[IncidentFinding]:
@@ -95,9 +84,7 @@ def detect_unhealthy_services(evidence: Evidence) -> Iterator[IncidentFinding]:
     always fails on a learner.
     """
     end_kinds = ("healthy", "started", "stopped", "crash")
-    events = sort_in_log_order(
-        row for row in evidence.select("unhealthy", *end_kinds, by="talos") if row.keys.get("service")
-    )
+    events = sort_in_log_order(evidence.select("unhealthy", *end_kinds, by="talos", having="service"))
     for (machine, service), rows in group_bursts(events, _get_service_key, math.inf, end_kinds):
         exited = rows.recovery is not None and rows.recovery.kind in ("stopped", "crash")
         if not (exited or rows.transient or rows[-1].keys.get("learner")):
@@ -106,6 +93,7 @@ def detect_unhealthy_services(evidence: Evidence) -> Iterator[IncidentFinding]:
             )
             text = f"{service} on {machine} is running but fails its health check{f': {reason}' if reason else ''}"
             fault, component = ("etcd-mute", "etcd") if service == "etcd" else ("unhealthy", machine)
+            proof, details = cite_rows(rows[-1:]), {"program": service}
             yield build_finding(
                 fault,
                 component,
@@ -113,8 +101,8 @@ def detect_unhealthy_services(evidence: Evidence) -> Iterator[IncidentFinding]:
                 rows,
                 kind="unhealthy",
                 end=rows.open_end,
-                proof=cite_rows(rows[-1:]),
-                details={"program": service},
+                proof=proof,
+                details=details,
             )
 
 

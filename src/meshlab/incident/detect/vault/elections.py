@@ -44,13 +44,11 @@ def detect_leader_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
     leader = ""
     since = -math.inf
     for row in activations:
-        leader_loss = _find_earliest(
-            evidence.select_near(
-                row.time, min(FAILOVER_WINDOW_S, row.time - since), 0.0, *_STEP_DOWN_KINDS[:2], by="vault"
-            )
-        )
+        window_s = min(FAILOVER_WINDOW_S, row.time - since)
+        step_downs = evidence.select_near(row.time, window_s, 0.0, *_STEP_DOWN_KINDS[:2], by="vault")
+        leader_loss = _find_earliest(step_downs)
         previous_leader = leader_loss.component if leader_loss else leader
-        if leader_loss is None and (heartbeat_timeout := _find_heartbeat_timeout(evidence, row, since)):
+        if leader_loss is None and (heartbeat_timeout := _find_heartbeat_timeout(evidence, row, window_s)):
             leader_loss = heartbeat_timeout
             previous_leader = _get_lost_leader(evidence, heartbeat_timeout)
         leader = row.component
@@ -60,38 +58,24 @@ def detect_leader_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
     yield from _collapse_bursts(
         findings, "Vault's leader changed {count} times; last, {last}", State.DEGRADED
     )
-    final_step_down = _find_earliest(
-        step_down
-        for step_down in select_vault_rows(evidence, *_STEP_DOWN_KINDS[:2])
-        if step_down.time > since
-    )
-    if final_step_down is not None:
+    step_downs = select_vault_rows(evidence, *_STEP_DOWN_KINDS[:2])
+    if final_step_down := _find_earliest(row for row in step_downs if row.time > since):
         reason = " after losing quorum" if final_step_down.kind == "no-quorum" else ""
-        text = (
-            f"{describe_server(evidence, final_step_down.component)} stepped down "
-            f"as Vault leader{reason}, and the logs show no successor"
-        )
+        server = describe_server(evidence, final_step_down.component)
+        text = f"{server} stepped down as Vault leader{reason}, and the logs show no successor"
         yield build_finding("no-leader", "vault", text, [final_step_down], end=None, state=None)
 
 
-def _find_heartbeat_timeout(evidence: Evidence, activation: EvidenceRow, since: float) -> EvidenceRow | None:
+def _find_heartbeat_timeout(evidence: Evidence, active: EvidenceRow, window_s: float) -> EvidenceRow | None:
     """Return the first heartbeat timeout for the previous leader. A killed leader logs nothing itself."""
-    nearby_rows = evidence.select_near(
-        activation.time,
-        min(FAILOVER_WINDOW_S, activation.time - since),
-        0.0,
-        "leader-lost",
-        "election",
-        by="vault",
-    )
+    nearby_rows = evidence.select_near(active.time, window_s, 0.0, "leader-lost", "election", by="vault")
     elected_at = max((row.time for row in nearby_rows if row.kind == "election"), default=-math.inf)
     rows = [row for row in nearby_rows if _get_lost_leader(evidence, row) and row.time <= elected_at]
+    if not rows:
+        return None
+    leader = _get_lost_leader(evidence, rows[-1])
     recent_timeouts = (row for row in rows if rows[-1].time - row.time <= MAX_ELECTION_S)
-    return _find_earliest(
-        row
-        for row in recent_timeouts
-        if _get_lost_leader(evidence, row) == _get_lost_leader(evidence, rows[-1])
-    )
+    return _find_earliest(row for row in recent_timeouts if _get_lost_leader(evidence, row) == leader)
 
 
 def _get_lost_leader(evidence: Evidence, row: EvidenceRow) -> str:
@@ -105,18 +89,15 @@ def _report_leader_change(
 ) -> IncidentFinding:
     """Return the finding for one leader change. It starts when the old leader was lost, if that is known."""
     text = f"{describe_server(evidence, row.component)} became Vault leader"
-    text += (
-        " again"
-        if previous_leader == row.component
-        else f", replacing {describe_server(evidence, previous_leader)}"
-    )
+    previous = describe_server(evidence, previous_leader)
+    text += " again" if previous_leader == row.component else f", replacing {previous}"
     if leader_loss is None:
         return build_finding("election", "vault", text, [row], end=get_time_bounds(row), state=None)
     text += f"; Vault was unavailable for {format_duration_range(*measure_gap(leader_loss, row))}"
     text += " after the heartbeat timeout" if leader_loss.kind == "leader-lost" else ""
     state = State.NO_LEADER
     if leader_loss.kind == "no-quorum":
-        text += f": {describe_server(evidence, previous_leader)} lost quorum and stepped down"
+        text += f": {previous} lost quorum and stepped down"
         state = State.NO_QUORUM
     return build_finding("election", "vault", text, [leader_loss, row], end=get_time_bounds(row), state=state)
 
@@ -169,40 +150,28 @@ def _report_rejoin(
     if follower in ("", leader) or any(row.component == leader for row in other_reasons):
         return None
     slack_s = step_down.uncertainty  # with clock skew, an earlier row can appear to be later
-    earlier_rows = evidence.select_near(
-        step_down.time, FAILOVER_WINDOW_S, slack_s, "peer-lost", "leader-lost", *_RESTART_KINDS, "campaign"
-    )
-    earlier_rows = [row for row in earlier_rows if row.actor == "vault"]
+    kinds = ("peer-lost", "leader-lost", *_RESTART_KINDS, "campaign")
+    earlier_rows = evidence.select_near(step_down.time, FAILOVER_WINDOW_S, slack_s, *kinds, by="vault")
     losses = [row for row in earlier_rows if row.kind == "peer-lost" and get_peer(evidence, row) == follower]
     follower_rows = [row for row in earlier_rows if row.component == follower]
     restart = next((row for row in reversed(follower_rows) if row.kind in _RESTART_KINDS), None)
     campaigns = [row for row in follower_rows if row.kind in ("campaign", "leader-lost")]
-    if (
-        restart is None
-        and not losses
-        and not any(step_down.time - row.time > MAX_ELECTION_S for row in campaigns)
-    ):
+    was_partitioned = any(step_down.time - row.time > MAX_ELECTION_S for row in campaigns)
+    if not (restart or losses or was_partitioned):
         return None
     text = f"{describe_server(evidence, follower)}, a follower, {'was restarted' if restart else 'was unreachable'}"
     campaign = _find_earliest(row for row in campaigns if restart is None or row.time > restart.time)
     if restart and campaign:
         wait = humanize_duration(round(campaign.time - restart.time, 1))
         text += f", received no heartbeat for {wait} afterwards,"
-    text += (
-        f" and started an election: {describe_server(evidence, leader)} found that its peer has a newer term"
-    )
-    text += " and stepped down, although it was healthy"
-    recovery = _find_earliest(
-        row
-        for row in evidence.select_near(step_down.time, 0.0, FAILOVER_WINDOW_S, "healthy")
-        if row.keys.get("active")
-    )
-    rows = [step_down, *filter(None, (restart, campaign, recovery)), *losses[:1]]
+    text += f" and started an election: {describe_server(evidence, leader)} found that its peer"
+    text += " has a newer term and stepped down, although it was healthy"
+    later_rows = evidence.select_near(step_down.time, 0.0, FAILOVER_WINDOW_S, "healthy")
+    recovery = _find_earliest(row for row in later_rows if row.keys.get("active"))
+    proof = cite_rows([step_down, restart, campaign, recovery, *losses[:1]])
     onset = min([*losses, step_down], key=lambda row: row.time)
     end = get_time_bounds(recovery) if recovery else None
-    return IncidentFinding(
-        "disruptive-rejoin", follower, text, get_time_bounds(onset), end, None, cite_rows(rows)
-    )
+    return IncidentFinding("disruptive-rejoin", follower, text, get_time_bounds(onset), end, proof=proof)
 
 
 def _find_earliest(rows: Iterable[EvidenceRow]) -> EvidenceRow | None:

@@ -50,26 +50,18 @@ def detect_peer_timeouts(evidence: Evidence) -> Iterator[IncidentFinding]:
             for _, burst in group_bursts(server_rows, partial(get_peer, evidence), until=_RECOVERY_KINDS)
             if not burst.transient
         )
-        for rows in map(
-            merge_bursts,
-            group_overlapping(outages, lambda burst: (burst[0].time, burst[-1].time + BURST_GAP_S)),
-        ):
+        name = describe_server(evidence, server)
+        periods = group_overlapping(outages, lambda burst: (burst[0].time, burst[-1].time + BURST_GAP_S))
+        for rows in map(merge_bursts, periods):
             peers = sorted({get_peer(evidence, row) for row in rows})
             count = format_occurrences(len(rows))
             if len(peers) >= MIN_FAILURES:
-                text = (
-                    f"requests from {describe_server(evidence, server)} "
-                    f"to {summarize_names(peers)} time out ({count})"
-                )
+                text = f"requests from {name} to {summarize_names(peers)} time out ({count})"
                 yield build_finding("peers-unreached", server, text, rows)
             elif len(rows) >= MIN_FAILURES or rows[0].took >= MIN_OUTAGE_S:
-                text = (
-                    f"{describe_server(evidence, server)} cannot reach "
-                    f"{describe_server(evidence, peers[0])} ({count})"
-                )
-                yield build_finding(
-                    "vault-peer", peers[0], text + _describe_recovery(rows), rows, end=rows.open_end
-                )
+                text = f"{name} cannot reach {describe_server(evidence, peers[0])} ({count})"
+                text += _describe_recovery(rows)
+                yield build_finding("vault-peer", peers[0], text, rows, end=rows.open_end)
 
 
 def detect_stopped_servers(evidence: Evidence) -> Iterator[IncidentFinding]:
@@ -89,10 +81,8 @@ def detect_stopped_servers(evidence: Evidence) -> Iterator[IncidentFinding]:
     )
     for rows in map(merge_bursts, group_concurrent(outages)):
         servers = sorted({get_peer(evidence, row) for row in rows})
-        text = (
-            "nothing listens on the Raft port of "
-            f"{summarize_names([describe_server(evidence, name) for name in servers])}"
-        )
+        names = summarize_names([describe_server(evidence, name) for name in servers])
+        text = f"nothing listens on the Raft port of {names}"
         text += f" (connection refused, {format_occurrences(len(rows))}){_describe_recovery(rows)}"
         fault, component = ("vault-ended", servers[0]) if len(servers) == 1 else ("vaults-ended", "vault")
         yield build_finding(fault, component, text, rows)
@@ -106,21 +96,15 @@ def _select_peer_events(evidence: Evidence, is_failure: Callable[[EvidenceRow], 
 
 
 def _describe_recovery(rows: RowBurst) -> str:
-    return (
-        f"; it recovered{format_time_suffix(rows.recovery, 'by')}"
-        if rows.recovery
-        else ", and the logs show no recovery"
-    )
+    if rows.recovery:
+        return f"; it recovered{format_time_suffix(rows.recovery, 'by')}"
+    return ", and the logs show no recovery"
 
 
 def _find_address_aliases(evidence: Evidence) -> set[str]:
     """Return the addresses that other rows map to a server name. Heartbeat errors contain only the address."""
-    rows = select_vault_rows(evidence, "peer-lost", "peer-back")
-    pairs = {
-        (evidence.resolve_name(row.keys["address"]), get_peer(evidence, row))
-        for row in rows
-        if row.keys.get("address")
-    }
+    rows = select_vault_rows(evidence, "peer-lost", "peer-back", having="address")
+    pairs = {(evidence.resolve_name(row.keys["address"]), get_peer(evidence, row)) for row in rows}
     return {address for address, server in pairs if address != server}
 
 
@@ -131,16 +115,14 @@ def detect_loopback_addresses(evidence: Evidence) -> Iterator[IncidentFinding]:
     """
     loopback_rows: dict[str, list[EvidenceRow]] = defaultdict(list)
     has_routable = False
-    for row in evidence.select("membership"):
-        if row.actor == "vault":
-            for entry in (row.keys, *as_mappings(row.keys.get("servers"))):
-                address = str(entry.get("address", ""))
-                server = str(entry.get("server") or entry.get("id") or "")
-                if _LOOPBACK_PATTERN.match(address) and server:
-                    loopback_rows[server].append(row)
-                has_routable = has_routable or (
-                    bool(address) and not _LOOPBACK_PATTERN.match(address) and address[:1] != "["
-                )
+    for row in evidence.select("membership", by="vault"):
+        for entry in (row.keys, *as_mappings(row.keys.get("servers"))):
+            address = str(entry.get("address", ""))
+            server = str(entry.get("server") or entry.get("id") or "")
+            if not _LOOPBACK_PATTERN.match(address):
+                has_routable |= address[:1] not in ("", "[")
+            elif server:
+                loopback_rows[server].append(row)
     if not has_routable:
         return
     for server, rows in sorted(loopback_rows.items()):
@@ -159,11 +141,8 @@ def detect_missed_heartbeats(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect a follower that keeps starting elections while the group keeps its leader."""
     for server, rows in group_bursts(select_vault_rows(evidence, "leader-lost"), get_subject):
         around = evidence.select_around(rows, "follower", "campaign", "election", by="vault")
-        if (
-            len(rows) > MIN_FAILURES
-            and any(map(_names_leader, around))
-            and all(row.kind != "election" for row in around)
-        ):
+        has_election = any(row.kind == "election" for row in around)
+        if len(rows) > MIN_FAILURES and any(map(_names_leader, around)) and not has_election:
             text = f"{describe_server(evidence, server)} misses heartbeats ({format_occurrences(len(rows))})"
             yield build_finding("vault-peer", server, text, rows, count=len(rows))
 
@@ -177,8 +156,6 @@ def detect_failed_elections(evidence: Evidence) -> Iterator[IncidentFinding]:
     for rows in split_bursts((row for row in rows_of_votes if row.kind != "follower"), until=_SUCCESS_KINDS):
         if len(rows) > MIN_FAILURES and not rows.transient:
             servers = [describe_server(evidence, name) for name in sorted(set(map(get_subject, rows)))]
-            text = (
-                f"{summarize_names(servers)} started elections without a winner "
-                f"({format_occurrences(len(rows))}){_describe_recovery(rows)}"
-            )
+            text = f"{summarize_names(servers)} started elections without a winner"
+            text += f" ({format_occurrences(len(rows))}){_describe_recovery(rows)}"
             yield build_finding("no-leader", "vault", text, rows, end=rows.open_end, state=State.NO_LEADER)

@@ -24,9 +24,9 @@ def is_vault_pod(name: str) -> bool:
     return _POD_PATTERN.fullmatch(name) is not None
 
 
-def select_vault_rows(evidence: Evidence, *kinds: str) -> list[EvidenceRow]:
-    """Return the dated rows of some kinds that Vault logged."""
-    return [row for row in evidence.select(*kinds, by="vault") if row.dated]
+def select_vault_rows(evidence: Evidence, *kinds: str, having: str = "") -> list[EvidenceRow]:
+    """Return the dated rows that Vault logged, among those of `Evidence.select`."""
+    return [row for row in evidence.select(*kinds, by="vault", having=having) if row.dated]
 
 
 def get_peer(evidence: Evidence, row: EvidenceRow) -> str:

@@ -28,9 +28,7 @@ def detect_uninitialized_servers(evidence: Evidence) -> Iterator[IncidentFinding
     A joining server is also empty until it receives a snapshot from an unsealed one, so joins are excluded.
     """
     # "empty" marks a server that is not initialized.
-    rows = deduplicate_rows(
-        row for row in evidence.select("sealed") if row.actor == "vault" and row.keys.get("empty")
-    )
+    rows = deduplicate_rows(evidence.select("sealed", by="vault", having="empty"))
     other_rows = [row for row in evidence.rows if row.actor == "vault" and not row.keys.get("empty")]
     # A server that was unsealed before it became empty has lost its data, so its history proves nothing.
     unseal_rows = [row for row in other_rows if row.kind == "unsealed" and row.dated]
@@ -71,13 +69,9 @@ def detect_sealed_servers(evidence: Evidence) -> Iterator[IncidentFinding]:
             events.append(row)
     for name, rows in group_bursts(events, get_subject, math.inf, end_kinds):
         if not rows.transient:
-            status = (
-                f"was sealed{format_time_suffix(rows.recovery, 'until')}"
-                if rows.recovery
-                else "is sealed, and the logs show no later unseal"
-            )
-            finding = build_finding(
-                "sealed", name, f"{describe_server(evidence, name)} {status}", rows, proof=cite_rows(rows[:1])
-            )
+            text = f"{describe_server(evidence, name)} is sealed, and the logs show no later unseal"
+            if rows.recovery:
+                text = f"{describe_server(evidence, name)} was sealed{format_time_suffix(rows.recovery, 'until')}"
+            finding = build_finding("sealed", name, text, rows, proof=cite_rows(rows[:1]))
             restarted = rows.recovery and rows.recovery.kind in ("started", "stopped")
             yield replace(finding, recovery="") if restarted else finding

@@ -36,10 +36,9 @@ def detect_removed_servers(evidence: Evidence) -> Iterator[IncidentFinding]:
     ``removed server`` does not identify the initiator, because ``raft remove-peer`` also goes through autopilot
     (physical/raft/raft.go). That request appears in the audit log.
     """
-    server_rows = (row for row in select_vault_rows(evidence, "membership") if row.keys.get("server"))
     events = [
         replace(row, kind=row.keys["change"])
-        for row in server_rows
+        for row in select_vault_rows(evidence, "membership", having="server")
         if row.keys.get("change") in ("added", "removed")
     ]
     for server, rows in group_bursts(events, partial(get_peer, evidence), math.inf, ("added",)):
@@ -59,19 +58,14 @@ def detect_removed_servers(evidence: Evidence) -> Iterator[IncidentFinding]:
             supporting_rows = _find_removal_requests(evidence, removal)
             text += " on request (raft remove-peer)" if supporting_rows else "; the logs do not show by whom"
         # "outside" marks a server's own report that it is not a member.
-        non_member_rows = [
-            row
-            for row in select_vault_rows(evidence, "membership")
-            if row.component == machine and row.keys.get("outside") and not readdition
-        ]
+        outsiders = select_vault_rows(evidence, "membership", having="outside")
+        non_member_rows = [row for row in outsiders if row.component == machine and not readdition]
         text += "; it reports that it is not a member and will not rejoin by itself" * bool(non_member_rows)
         text += "; it was added again" * bool(readdition)
-        start = get_time_bounds(
-            addition
-            if autopilot_rows and addition and removal.time - addition.time < JOIN_WINDOW_S
-            else removal
-        )
-        proof = cite_rows([removal, *supporting_rows, *non_member_rows, *filter(None, (readdition,))])
+        start = get_time_bounds(removal)
+        if autopilot_rows and addition and removal.time - addition.time < JOIN_WINDOW_S:
+            start = get_time_bounds(addition)
+        proof = cite_rows([removal, *supporting_rows, *non_member_rows, readdition])
         fault = "removed-by-autopilot" if autopilot_rows else "vault-removed"
         yield build_finding(fault, machine, text, rows, start=start, proof=proof)
 
@@ -90,20 +84,15 @@ def _describe_interrupted_join(
     if elapsed_s >= JOIN_WINDOW_S:
         return "", [addition]
     text = f" {humanize_duration(round(elapsed_s, 1))} after it was added"
-    snapshots = [
-        row
-        for row in select_vault_rows(evidence, "snapshot")
-        if row.component == machine and row.time > addition.time
-    ]
+    snapshots = select_vault_rows(evidence, "snapshot")
+    snapshots = [row for row in snapshots if row.component == machine and row.time > addition.time]
     if snapshots:
         transfer_s = snapshots[-1].time - addition.time
         size_bytes = max(int(row.keys.get("bytes") or row.keys.get("read_bytes") or 0) for row in snapshots)
         text += f", while it received a snapshot{f' of {humanize_bytes(size_bytes)}' * bool(size_bytes)}"
         if transfer_s > elapsed_s:
-            text += (
-                f": the transfer took {humanize_duration(round(transfer_s))}, "
-                "longer than autopilot's last-contact threshold"
-            )
+            text += f": the transfer took {humanize_duration(round(transfer_s))}"
+            text += ", longer than autopilot's last-contact threshold"
     return text, [addition, *snapshots[-1:]]
 
 
@@ -120,11 +109,8 @@ def _resolve_removed_server(evidence: Evidence, server: str, removal: EvidenceRo
     """
     if evidence.names.is_name(server):
         return server
-    non_members = {
-        row.component
-        for row in select_vault_rows(evidence, "membership")
-        if row.keys.get("outside") and row.time > removal.time and row.component != removal.component
-    }
+    reports = select_vault_rows(evidence, "membership", having="outside")
+    non_members = {row.component for row in reports if row.time > removal.time} - {removal.component}
     return non_members.pop() if len(non_members) == 1 else server
 
 
