@@ -200,12 +200,8 @@ def _reopen(signal: Signal, alerted_at: float, capture: Capture) -> Signal:
     """Return a signal as ongoing if it accompanies a firing alert, and only passing checks speak against it."""
     has_recovered = signal.outdated or (signal.finding is not None and signal.finding.recovery)
     is_current = signal.last >= max(alerted_at, capture.at) - RETRY_S
-    if (
-        signal.resolved is False
-        or has_recovered
-        or not is_current
-        or signal.start < alerted_at - ALERT_DELAY_S
-    ):
+    began_too_early = signal.start < alerted_at - ALERT_DELAY_S
+    if signal.resolved is False or has_recovered or not is_current or began_too_early:
         return signal
     return replace(
         signal, resolved=False, resolution="the alert is still firing", background="", refuted=False

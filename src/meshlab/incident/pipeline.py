@@ -466,14 +466,11 @@ def _analyse(
     )
     summary = add_entries(select(summary, at=at), ingested, alerts)
     named_rows = _resolve_member_ids(evidence, samples)
-    metadata = (
-        build_recording_metadata(ingested, samples)
-        if samples
-        else {
-            "gathered": True,
-            "leaders": [*list_active_pods(all_evidence), *list_leader_history(all_evidence)],
-        }
-    )
+    if samples:
+        metadata = build_recording_metadata(ingested, samples)
+    else:
+        leaders = [*list_active_pods(all_evidence), *list_leader_history(all_evidence)]
+        metadata = {"gathered": True, "leaders": leaders}
     incident = replace(
         base_incident,
         topology=cluster if has_spec else derive_topology(ingested, snapshot, document["members"], cluster),

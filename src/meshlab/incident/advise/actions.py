@@ -42,13 +42,9 @@ def build_advice(
         fault = _adapt_to_cluster(
             fault, finding.component, evidence, capture.snapshot if capture else Snapshot()
         )
-    confirmed = (
-        bool(fault.advice.destructive)
-        and not resolved
-        and evidence is not None
-        and capture is not None
-        and is_confirmed(fault, finding, evidence, capture)
-    )
+    confirmed = False
+    if fault.advice.destructive and not resolved and evidence is not None and capture is not None:
+        confirmed = is_confirmed(fault, finding, evidence, capture)
     return _render_advice(fault, finding.component, _collect_variables(finding, evidence, capture), confirmed)
 
 
@@ -125,11 +121,8 @@ def _collect_variables(
         if node := next(nodes, "") or values.get("node"):
             values |= {"node": node, "address": identify(node, evidence).get("address", node)}
     # A pod whose node is unknown is listed among the machines under its own name.
-    return {
-        name: value
-        for name, value in values.items()
-        if name not in ("node", "address") or value != values.get("pod")
-    }
+    unknown = [name for name in ("node", "address") if values.get(name) == values.get("pod")]
+    return {name: value for name, value in values.items() if name not in unknown}
 
 
 def _select_check(fault: FaultDefinition, values: Mapping[str, str]) -> str:

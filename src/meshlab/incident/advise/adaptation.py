@@ -10,6 +10,7 @@ from meshlab.incident.catalogue.interface import FaultDefinition
 from meshlab.incident.detect.interface import Evidence
 
 _READ_LOG = "read the container's log: the application reports that it or a dependency is unhealthy"
+_LOG_COMMAND = "kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100"
 _PROBE_ACTIONS = {
     r"statuscode: 40[45]": "correct the probe's path: the container does not serve it",
     r"statuscode: 40[13]": "point the probe at a path that needs no credentials",
@@ -71,11 +72,7 @@ def adapt_to_error(fault: FaultDefinition, text: str) -> FaultDefinition:
     """Return a fault with the action that fits the text of its finding."""
     for pattern, action in _ACTIONS.get(fault.id, {}).items():
         if re.search(pattern, text, re.IGNORECASE):
-            logs = (
-                ("kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100",)
-                if action == _READ_LOG
-                else ()
-            )
+            logs = (_LOG_COMMAND,) if action == _READ_LOG else ()
             return replace(fault, check=(*logs, *fault.check), advice=replace(fault.advice, do=action))
     return fault
 

@@ -175,10 +175,8 @@ def list_finding_caveats(findings: Iterable[IncidentFinding], topology: Topology
             guess = f"assuming {assigned_finding.component} from its ordinal"
             yield f"the node of {finding.component} is unknown, {guess}; check with {command}"
         elif finding.fault == "vaults-ended":
-            yield (
-                f"not counted: {finding.text}; find their nodes with "
-                f"{command} and name each with --state NAME=no-vault"
-            )
+            hint = f"find their nodes with {command} and name each with --state NAME=no-vault"
+            yield f"not counted: {finding.text}; {hint}"
 
 
 def _assign_to_machine(finding: IncidentFinding, topology: Topology) -> IncidentFinding:
@@ -251,17 +249,11 @@ def _find_machines_ending_in(
     """Return the machines whose service ended the recording in one of `states`, for longer than one lost probe."""
     names = []
     for machine in topology.machines:
-        intervals = [
-            interval
-            for interval in observed.parts
-            if interval.component == ClusterPart.create(service, machine.name).name
-        ]
+        part = ClusterPart.create(service, machine.name).name
+        intervals = [interval for interval in observed.parts if interval.component == part]
         trailing = list(takewhile(lambda interval: interval.state in states, reversed(intervals)))
-        if (
-            trailing
-            and trailing[0].end >= observed.horizon - BLIP_S
-            and sum(interval.length for interval in trailing) > BLIP_S
-        ):
+        is_lasting = sum(interval.length for interval in trailing) > BLIP_S
+        if is_lasting and trailing[0].end >= observed.horizon - BLIP_S:
             names.append(machine.name)
     return names
 
@@ -290,13 +282,8 @@ def find_responders(
 ) -> tuple[Escalation, ...]:
     """Return the people to page. `groups` is the Raft group advice from `advise_on_condition`."""
     impaired = sorted({name for name, state in condition.all_states if state != "sealed"})
-    return list_escalations(
-        topology,
-        groups,
-        down=condition.down,
-        sealed=condition.get_components_in("sealed"),
-        unhealthy=impaired,
-    )
+    sealed = condition.get_components_in("sealed")
+    return list_escalations(topology, groups, down=condition.down, sealed=sealed, unhealthy=impaired)
 
 
 def _advise_on_group(condition: ClusterCondition, topology: Topology, group: RaftGroup) -> Advice:
@@ -308,11 +295,8 @@ def _advise_on_group(condition: ClusterCondition, topology: Topology, group: Raf
     for name in dead_voters:
         topology = topology.with_component(replace(topology.machine(voters[0]), name=name, address=""))
     topology = topology.with_component(replace(group, voters=(*voters, *dead_voters)))
-    advice = next(
-        candidate
-        for candidate in advise(topology, {*find_unavailable_components(condition, group), *dead_voters})
-        if candidate.group == group.name
-    )
+    lost = {*find_unavailable_components(condition, group), *dead_voters}
+    advice = next(candidate for candidate in advise(topology, lost) if candidate.group == group.name)
     permanently_lost = {*condition.get_components_in("diskless"), *dead_voters}
 
     def is_applicable(action: RecoveryAction) -> bool:

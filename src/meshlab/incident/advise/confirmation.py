@@ -62,9 +62,8 @@ def _is_vault_server_down(
         if check.kind in _VAULT_KINDS or (check.kind == "pod" and is_vault_pod(check.name)):
             server = _name_vault_server(check.name, evidence)
             health[server] = health.get(server, True) and check.healthy
-    return health.get(_name_vault_server(finding.component, evidence)) is False and _has_healthy_majority(
-        health
-    )
+    is_down = health.get(_name_vault_server(finding.component, evidence)) is False
+    return is_down and _has_healthy_majority(health)
 
 
 def _has_dead_voter(finding: IncidentFinding, evidence: Evidence, checks: Sequence[StatusCheck]) -> bool:

@@ -150,9 +150,8 @@ class _TriggerSelector:
             for user in filter(None, (self._objects.find(*key) for key in users)):
                 needed.update(self._iter_owners(user))
         onset = unix_time(cause.at) or self._objects.capture.at
-        if (
-            alerted_at is not None and onset > self._objects.capture.at - 1
-        ):  # The cause has no time of its own.
+        # If the cause has no time of its own, the alert dates it.
+        if alerted_at is not None and onset > self._objects.capture.at - 1:
             onset = min(onset, alerted_at)
         is_unscheduled = any(
             record.kind == "Pod" and not self._objects.get_node(record) for record in records
@@ -161,11 +160,8 @@ class _TriggerSelector:
         # A restart only loads what an edit of a ConfigMap has changed.
         suspects.sort(key=lambda change: _has_known_template(change) and self._follows_edit(change))
         for change in suspects:
-            if (
-                change.key in own
-                and change.action != "cordon"
-                and self._precedes(change, onset, OWN_WINDOW_S)
-            ):
+            is_own = change.key in own and change.action != "cordon"
+            if is_own and self._precedes(change, onset, OWN_WINDOW_S):
                 return _describe(change)
         for change in suspects:
             is_related = is_unscheduled if change.action == "cordon" else change.key in needed

@@ -79,11 +79,9 @@ class Consequences:
         for kind in fault.leads_to if (fault := get_fault_definition(cause)) else ():
             for component, precise in product(self._get_index_keys(kind, position), (True, False)):
                 if others := index.get((kind, component, precise)):
-                    low = (
-                        bisect_left(others, since - LATER_S, key=lambda n: findings[n].start[0])
-                        if precise
-                        else 0
-                    )
+                    low = 0
+                    if precise:
+                        low = bisect_left(others, since - LATER_S, key=lambda n: findings[n].start[0])
                     high = bisect_right(others, until, key=lambda n: findings[n].start[0])
                     effects.update(n for n in others[low:high] if findings[n].start[1] >= since)
                     if remove:
@@ -101,12 +99,8 @@ def _resolve_components(finding: IncidentFinding, evidence: Evidence) -> frozens
     for name in tuple(names):
         names.update(evidence.machines.get(name, ()))
         names.add(evidence.machine_by_alias.get(name, name))
-        names |= {
-            machine
-            for workload in evidence.topology.workloads
-            if workload.name == name
-            for machine in workload.machines
-        }
+        workloads = (workload for workload in evidence.topology.workloads if workload.name == name)
+        names.update(machine for workload in workloads for machine in workload.machines)
     if finding.kind == "peer-lost" and not any(map(evidence.names.is_name, names)):
         names |= set(evidence.machines)
     return frozenset(names)

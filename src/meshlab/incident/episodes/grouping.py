@@ -87,11 +87,8 @@ class Episode:
         repeated = min(math.log10(worst.count * len(self.occurrences)), 1.0) / 2
         score = _weigh(worst) + math.log(max(len(faults), 1)) + repeated + 2 * confirmed
         states = {signal.finding.details.get("replica_state") for signal in self.signals if signal.finding}
-        is_monitored = any(
-            signal.probed or "monitoring" in signal.finding.details
-            for signal in self.signals
-            if signal.finding
-        )
+        found = ((signal, signal.finding) for signal in self.signals if signal.finding)
+        is_monitored = any(signal.probed or "monitoring" in finding.details for signal, finding in found)
         return max(score, NOTABLE) if is_monitored or states - {None, ReplicaState.CATCHING_UP} else score
 
 
@@ -198,11 +195,8 @@ def _get_recovered_workload(signal: Signal) -> str:
     """Return the workload of a pod's outdated fault. Closeness in time does not relate it to those of others."""
     is_about_pod = signal.fault is not None and signal.fault.subject == "pod"
     is_about_node = signal.check is not None and signal.check.kind == "node"
-    return (
-        guess_workload_name(signal.component)
-        if signal.outdated and is_about_pod and not is_about_node
-        else ""
-    )
+    is_recovered = signal.outdated and is_about_pod and not is_about_node
+    return guess_workload_name(signal.component) if is_recovered else ""
 
 
 def _merge_recurrences(separate_episodes: Sequence[Episode]) -> Iterator[Episode]:
@@ -241,12 +235,9 @@ def _iter_causal_links(
     all_effects = Consequences(views, evidence)
     finished_effects = Consequences(views, evidence, ignored=ongoing)
     for position, cause in enumerate(finding_signals):
-        effects = (finished_effects if position in ongoing else all_effects).direct(position)
-        yield from (
-            (cause, finding_signals[effect])
-            for effect in effects
-            if _are_concurrent(cause, finding_signals[effect])
-        )
+        for effect in (finished_effects if position in ongoing else all_effects).direct(position):
+            if _are_concurrent(cause, finding_signals[effect]):
+                yield cause, finding_signals[effect]
 
 
 def _select_current(foreground: Sequence[Signal], links: Sequence[tuple[Signal, Signal]]) -> set[Signal]:

@@ -84,19 +84,14 @@ def _choose(episodes: Sequence[EpisodeSummary], at: float | None) -> int | None:
     dated_periods = [period for period in periods if math.isfinite(period[1])]
     if at is not None and dated_periods:
         return _choose_at_time(episodes, dated_periods, at)
-    priorities = {index: _get_priority(episode) for index, episode in enumerate(episodes)}
-    for index in priorities:
-        if any(_is_side_effect(episodes[index], episodes[other]) for other in priorities):
-            priorities[index] = 0, episodes[index].severity
-    candidates = [
-        index
-        for index in priorities
-        if not (
-            _is_blip(episodes[index]) and any(_outlasts(episodes[n], episodes[index]) for n in priorities)
-        )
-        and not any(_is_catch_up(episodes[index], episodes[other]) for other in priorities)
-    ]
-    return max(candidates, key=lambda index: (priorities[index], index), default=None)
+    priorities = {}
+    for index, episode in enumerate(episodes):
+        is_outlasted = _is_blip(episode) and any(_outlasts(other, episode) for other in episodes)
+        if is_outlasted or any(_is_catch_up(episode, other) for other in episodes):
+            continue
+        is_side_effect = any(_is_side_effect(episode, other) for other in episodes)
+        priorities[index] = (0, episode.severity) if is_side_effect else _get_priority(episode)
+    return max(priorities, key=lambda index: (priorities[index], index), default=None)
 
 
 def _choose_at_time(
@@ -223,11 +218,8 @@ def _describe_alert(alert: Alert, captured: float, has_subject: bool) -> str:
     text = f"Alert {alert['name']}{others} {verb} {datetime.fromisoformat(str(alert['at'])):%Y-%m-%d %H:%M:%S} UTC"
     if _parse_time(alert["at"]) > captured:
         text += ", after the evidence ends"
-    return text + (
-        "."
-        if has_subject or subject or not alert["subjects"]
-        else "; its labels match no object in the evidence."
-    )
+    is_matched = has_subject or subject or not alert["subjects"]
+    return text + ("." if is_matched else "; its labels match no object in the evidence.")
 
 
 def convert_to_episode(diagnosis: Summary) -> Summary:

@@ -382,12 +382,8 @@ class _History:
         if signal.burst is None:
             return age > 3 * GAP_S
         no_baseline = signal.start - self._baseline.span(signal.file)[0] < GAP_S
-        return (
-            age > 3 * GAP_S
-            or no_baseline
-            or signal.burst.reason != "new"
-            or signal.burst.template.level == "warning"
-        )
+        is_new_error = signal.burst.reason == "new" and signal.burst.template.level != "warning"
+        return age > 3 * GAP_S or no_baseline or not is_new_error
 
     def _is_routine(self, signal: Signal) -> bool:
         if not signal.finding or not signal.finding.proof or signal.serious:
@@ -418,14 +414,11 @@ class _History:
             return signal.refuted and signal.role != "symptom"
         if signal.check:
             return signal.check.healthy
-        return (
-            (signal.file in self._status_files and not self._capture.scope.gaps)
-            or any(folder in self._namespaces or folder in self._nodes for folder in signal.file.split("/"))
-            or (
-                signal.program in NODE_PROGRAMS
-                and not self._nodes.isdisjoint((signal.component, signal.node))
-            )
-        )
+        if signal.file in self._status_files and not self._capture.scope.gaps:
+            return True
+        if signal.program in NODE_PROGRAMS and not self._nodes.isdisjoint((signal.component, signal.node)):
+            return True
+        return any(folder in self._namespaces or folder in self._nodes for folder in signal.file.split("/"))
 
     def _decide_status(self, signal: Signal, chronic: bool) -> tuple[bool | None, str]:
         if signal.finding and signal.finding.recovery:

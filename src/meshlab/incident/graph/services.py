@@ -311,13 +311,9 @@ class ServiceFailures:
             unresolved = [error for error in errors if error.is_unresolved]
             # A proxy that has reached its server only relays that server's error.
             error = min(unresolved, key=lambda error: not error.is_connection_error, default=None)
-            if (
-                error is None
-                or (namespace, name) in self._configured
-                or self.clients.find_service(error.address)
-            ):
+            if error is None or (namespace, name) in self._configured:
                 continue
-            if not self.objects.is_listed("Service", namespace):
+            if self.clients.find_service(error.address) or not self.objects.is_listed("Service", namespace):
                 continue
             if self.objects.find_controller_named(namespace, name):
                 self._add_missing_service(error.address, (error.line,))
@@ -332,13 +328,8 @@ class ServiceFailures:
         ):
             return
         quota = self.objects.describe_exhausted_quota(namespace, "services", "count/services")
-        explanation = explain(
-            "missing-service",
-            *lines[::-1],
-            *filter(None, (quota,)),
-            source=SPEC,
-            detail=quota.text if quota else "",
-        )
+        cited = filter(None, (*lines[::-1], quota))
+        explanation = explain("missing-service", *cited, source=SPEC, detail=quota.text if quota else "")
         check = StatusCheck("reference", name, "", False, "missing", None, lines[0].place, namespace)
         self.failures.append(Failure("Service", check, explanation))
 

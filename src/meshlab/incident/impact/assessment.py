@@ -145,11 +145,8 @@ def assess_impact(
     services = _complete(
         (impact for impact in impacts.values() if topology or impact.is_known or impact.spans), topology
     )
-    logged = [
-        finding
-        for finding in findings
-        if within and _overlaps(finding, within) and finding.component not in impacts
-    ]
+    others = (finding for finding in findings if finding.component not in impacts)
+    logged = [finding for finding in others if within and _overlaps(finding, within)]
     notes = tuple(evidence.iter_notes(within))
     return IncidentImpact(within, services, _build_timeline(services, logged, within), notes)
 

@@ -120,12 +120,8 @@ def _list_candidates(
     consequences = Consequences([causal_view(signal) for signal in signals], evidence)
     positions_by_fault: dict[tuple[str, str], list[int]] = defaultdict(list)
     for position, signal in enumerate(signals):
-        if (
-            signal.fault
-            and not signal.lacks_rule
-            and signal not in only_effects
-            and not (signal.background and signal.role == "symptom")
-        ):
+        is_routine_symptom = signal.background and signal.role == "symptom"
+        if signal.fault and not (signal.lacks_rule or signal in only_effects or is_routine_symptom):
             positions_by_fault[signal.fault.id, signal.component if signal.shift else ""].append(position)
     candidates = []
     for positions in positions_by_fault.values():

@@ -165,11 +165,7 @@ class Comparison:
 
 
 def compare(
-    replay: Run,
-    summary: Summary,
-    impact: IncidentImpact,
-    zero: float,
-    probed: Sequence[Timeline] = (),
+    replay: Run, summary: Summary, impact: IncidentImpact, zero: float, probed: Sequence[Timeline] = ()
 ) -> Comparison:
     """Compare an impact with a replay whose scenario starts at `zero`, in Unix seconds.
 
@@ -236,12 +232,8 @@ def compare(
 
 def _keep_unmeasured(impact: Impact) -> Impact:
     """Return the states of a service outside the times for which its requests are compared."""
-    spans = tuple(
-        span
-        for span in impact.spans
-        if span.source not in (Source.REQUESTS, Source.PROBES) and not span.is_stale
-    )
-    return Impact(impact.service, spans)
+    spans = (span for span in impact.spans if span.source not in (Source.REQUESTS, Source.PROBES))
+    return Impact(impact.service, tuple(span for span in spans if not span.is_stale))
 
 
 def _compare_requests(compared: ComparedRequests) -> Iterator[Symptom]:
@@ -321,40 +313,24 @@ def _drop_timeouts(impact: Impact, runs: Sequence[Timeline], zero: float) -> Imp
 def _add_replicas(run: Timeline, topology: Topology) -> Timeline:
     pods = name_pods(topology)
     histories = run.chain_layers.replicas.items() if run.chain_layers else ()
-    added = [
-        replace(interval, component=pods[key])
-        for key, history in histories
-        if key in pods
-        for interval in history
-    ]
+    chains = ((pods[key], history) for key, history in histories if key in pods)
+    added = [replace(interval, component=pod) for pod, history in chains for interval in history]
     return replace(run, intervals=(*run.intervals, *added))
 
 
 def _observe_replicas(summary: Summary, topology: Topology, zero: float) -> Timeline:
     """Return the observed states of the replicas that the cluster has, under the names of their pods."""
     pods = name_pods(topology)
-    states = dict.fromkeys(FAULT_BY_STATE, State.SYNCING)
-    states |= {
-        ReplicaState.FOLLOWING: State.UP,
-        ReplicaState.DOWN: State.DOWN,
-        ReplicaState.STALLED: State.DOWN,
-    }
+    states = dict.fromkeys(FAULT_BY_STATE, State.SYNCING) | {ReplicaState.FOLLOWING: State.UP}
+    states |= dict.fromkeys((ReplicaState.DOWN, ReplicaState.STALLED), State.DOWN)
     intervals = []
     sources: dict[str, str] = {}
     for interval in summary.intervals:
         pod = pods.get((interval.workload, interval.machine), interval.replica)
         is_placed = pod in pods.values() and sources.setdefault(pod, interval.replica) == interval.replica
         if is_placed and interval.is_dated and interval.state in states:
-            intervals.append(
-                Interval(
-                    pod,
-                    states[interval.state],
-                    interval.start,
-                    interval.end,
-                    interval.state.value,
-                    interval.evidence,
-                )
-            )
+            state, cause = states[interval.state], interval.state.value
+            intervals.append(Interval(pod, state, interval.start, interval.end, cause, interval.evidence))
     return Timeline("observed", 0.0, tuple(intervals)).shifted(-zero)
 
 
@@ -399,11 +375,9 @@ def _compare_service(impact: Impact, observed: Timeline, runs: Sequence[Timeline
         max(impact.outage_s, 0.0 if has_lost_clients else impact.client_failures_s), observed.horizon
     )
     tolerance_s = max(TOLERANCE_S, 2 * impact.resolution_s, TOLERANCE_SHARE * max(proven_s, low))
-    symptom = (
-        f"{name} unavailable for at least {format_lower_bound(proven_s)}"
-        if proven_s >= TIME_RESOLUTION_S
-        else f"{name} {impact.verdict}"
-    )
+    symptom = f"{name} {impact.verdict}"
+    if proven_s >= TIME_RESOLUTION_S:
+        symptom = f"{name} unavailable for at least {format_lower_bound(proven_s)}"
     predicted = f"{format_range(round(low), round(high))} in the replay"
     is_shifted = seen_s - _sum_downtimes(runs, name, outages)[1] > max(tolerance_s, seen_s / 2)
     surplus_s = _sum_downtimes(runs, name, serving)[0]

@@ -167,14 +167,7 @@ def _group_peers(topology: Topology) -> dict[tuple[str, str], list[_Peer]]:
 
 
 def _move_to_replica(fault: Fault, topology: Topology, design: Topology) -> Fault:
-    roles = {
-        workload.role
-        for workload in topology.workloads
-        if workload.name in fault.targets and workload.is_blockchain
-    }
-    names = [
-        workload.name
-        for workload in design.workloads
-        if workload.role in roles and fault.machine in workload.machines
-    ]
+    hit = (workload for workload in topology.workloads if workload.name in fault.targets)
+    roles = {workload.role for workload in hit if workload.is_blockchain}
+    names = [one.name for one in design.workloads if one.role in roles and fault.machine in one.machines]
     return replace(fault, targets=(names[0],)) if names and fault.targets[0] not in names else fault

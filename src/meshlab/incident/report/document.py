@@ -108,11 +108,7 @@ def read_quotes(folder: Path, sources: Path, locations: Iterable[str]) -> dict[s
         if not _is_inside(path, sources):
             continue
         with path.open("rb") as file:
-            spans = {
-                number: at
-                for (file_name, number), at in records.items()
-                if file_name == name and number in numbers
-            }
+            spans = {number: records[name, number] for number in numbers if (name, number) in records}
             wanted = sorted(numbers - spans.keys())
             for block in read_blocks(file) if wanted else ():
                 for row in (number - block.number for number in wanted):

@@ -267,11 +267,9 @@ def _format_action(action: Action) -> str:
     text = _capitalize(text.rstrip("."))
     if not action.why:
         return f"{text}."
-    return (
-        f"{text}. {_capitalize(action.why)}."
-        if _COMMON_START_PATTERN.match(action.why)
-        else f"{text} ({action.why})."
-    )
+    if _COMMON_START_PATTERN.match(action.why):
+        return f"{text}. {_capitalize(action.why)}."
+    return f"{text} ({action.why})."
 
 
 def _get_owner(action: Action, facts: ReportFacts) -> str:

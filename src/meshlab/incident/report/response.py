@@ -73,17 +73,11 @@ def _find_first(entries: Iterable[Milestone], text: str) -> Milestone | None:
 
 def tabulate_response(response: Response, facts: ReportFacts) -> Table:
     """Return the three durations, each with the moments between which it was measured."""
-    began, detected = response.began, response.detected
+    began, detected, recovered = response.began, response.detected, response.recovered
     durations = (
         ("Time to detect", began, detected, "the evidence has no alert", ()),
         ("Time to respond", detected or began, response.responded, "no response is recorded", ()),
-        (
-            "Time to recover",
-            began,
-            response.recovered,
-            "the evidence shows no recovery",
-            facts.assessment.pauses,
-        ),
+        ("Time to recover", began, recovered, "the evidence shows no recovery", facts.assessment.pauses),
     )
     rows, evidence = [], []
     for name, start, end, missing, pauses in durations:

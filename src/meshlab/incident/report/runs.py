@@ -70,12 +70,11 @@ class Run:
         if not services:
             return {}
         healthy = SettledState(self.design)
-        return {
-            name: RequestCourse(
-                healthy, ChainRequests(healthy, service, Demand(self.rates.get(name))), self.prediction
-            )
-            for name, service in services.items()
-        }
+        courses = {}
+        for name, service in services.items():
+            requests = ChainRequests(healthy, service, Demand(self.rates.get(name)))
+            courses[name] = RequestCourse(healthy, requests, self.prediction)
+        return courses
 
 
 @dataclass(frozen=True)

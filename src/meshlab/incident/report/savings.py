@@ -69,10 +69,8 @@ def select_worthwhile(results: Sequence[Counterfactual]) -> dict[str, list[Count
 
     A change is left out unless it `helps` some service, and its drawbacks have no error.
     """
-    ordered = sorted(
-        (result for result in results if not result.drawbacks.errors),
-        key=lambda result: -result.gain_s,
-    )
+    allowed = (result for result in results if not result.drawbacks.errors)
+    ordered = sorted(allowed, key=lambda result: -result.gain_s)
     by_change = group_by(ordered, lambda result: result.change)
     rates = {result.service: result.requests.per_second for result in ordered if result.requests}
     # Chains count by their requests. A service without a rate counts like the busiest.
@@ -87,9 +85,8 @@ def select_worthwhile(results: Sequence[Counterfactual]) -> dict[str, list[Count
         """Changes that save at least 95 % of the best saving tie, and the cheapest of them comes first."""
         first = by_change[change][0]
         is_unpriced = first.apply and first.extra_usd_per_month is None
-        return -min(
-            savings[change], 0.95 * best_s
-        ), math.inf if is_unpriced else first.extra_usd_per_month or 0.0
+        price = math.inf if is_unpriced else first.extra_usd_per_month or 0.0
+        return -min(savings[change], 0.95 * best_s), price
 
     return {
         change: by_change[change]

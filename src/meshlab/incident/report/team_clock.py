@@ -32,11 +32,8 @@ class TeamClock:
     def zone_name(self) -> str:
         """The zone with its offsets during the incident, such as ``Europe/Berlin (UTC+01:00)``."""
         offsets = " and ".join(dict.fromkeys(map(self._format_offset, (self.start, self.end))))
-        return (
-            f"{self.zone} ({offsets})"
-            if self.zone[:1].isalpha() and self.zone not in ("Z", "UTC")
-            else offsets
-        )
+        is_named = self.zone[:1].isalpha() and self.zone not in ("Z", "UTC")
+        return f"{self.zone} ({offsets})" if is_named else offsets
 
     def to_local(self, time: float) -> datetime:
         return datetime.fromtimestamp(time, get_tzinfo(self.zone))

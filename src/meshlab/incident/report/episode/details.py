@@ -127,18 +127,16 @@ def _describe_counterfactuals(simulation: CauseSimulation | NotSimulated) -> tup
 def _describe_replay(simulation: CauseSimulation | NotSimulated) -> tuple[Block, ...]:
     if isinstance(simulation, NotSimulated):
         return (Statement(simulation.check.verdict),)
-    rows = (
-        (LABELS[symptom.verdict], symptom.text, symptom.evidence)
-        for symptom in simulation.comparison.symptoms
-    )
-    notes = [*simulation.comparison.list_unverified(), *simulation.comparison.list_request_assumptions()]
+    comparison = simulation.comparison
+    rows = ((LABELS[symptom.verdict], symptom.text, symptom.evidence) for symptom in comparison.symptoms)
+    notes = [*comparison.list_unverified(), *comparison.list_request_assumptions()]
     if simulation.setup.finding:
         notes.append(
             "The fault's times come from the logs, so agreement with them does not confirm the cause."
         )
     return (
         Statement(simulation.check.verdict, (REPLAY,)),
-        *(Statement(text.replace("`", "")) for text in simulation.comparison.list_corrections()),
+        *(Statement(text.replace("`", "")) for text in comparison.list_corrections()),
         Figure("requests", "The failed requests as measured and as predicted"),
         Figure("replay", "The predicted and the observed states", "A gap in an observed row means unknown."),
         Figure("diagrams", "The cluster as observed and as simulated", "A plain component was not observed."),
@@ -198,31 +196,21 @@ def _list_findings(
     facts = []
     for number, finding in findings.items():
         if (finding.component == CHANGES_COMPONENT) == changes:
-            head = (
-                times.since(finding) or "time unknown",
-                lasted(finding),
-                "" if changes else finding.component,
-                finding.state,
-            )
+            component = "" if changes else finding.component
+            head = times.since(finding) or "time unknown", lasted(finding), component, finding.state
             facts.append(Fact(number, " · ".join(filter(None, head)), finding.text, tuple(finding.proof)))
     return tuple(facts)
 
 
 def _tabulate_other_findings(summary: Summary, times: Times) -> tuple[Table, ...]:
     shown = numbered(summary)
-    others = {
-        user_number: summary.findings[index]
-        for index, user_number in numbers(summary).items()
-        if user_number not in shown
-    }
-    return build_table(
-        "Findings of other episodes, of successful boots and of the background.",
-        ("finding", "time", "description"),
-        [
-            (str(number), times.since(finding), finding.text, finding.proof[:1])
-            for number, finding in others.items()
-        ],
-    )
+    rows = []
+    for index, number in numbers(summary).items():
+        if number not in shown:
+            finding = summary.findings[index]
+            rows.append((str(number), times.since(finding), finding.text, finding.proof[:1]))
+    caption = "Findings of other episodes, of successful boots and of the background."
+    return build_table(caption, ("finding", "time", "description"), rows)
 
 
 def _tabulate_commands(rows: Iterable[EvidenceRow], times: Times) -> tuple[Table, ...]:
@@ -239,11 +227,8 @@ def _describe_cluster(incident: Incident, *, has_diagram: bool) -> Iterator[Sect
     if not has_diagram:
         yield Section("Cluster", (Figure("topology", f"The cluster, {origin}", caption),))
     rows = [(summarize_names(names), gap) for gap, names in collect_assumptions(incident.topology).items()]
-    table = build_table(
-        f"The cluster is {origin}. The diagram and the simulations use these values.",
-        ("components", "assumption"),
-        rows,
-    )
+    caption = f"The cluster is {origin}. The diagram and the simulations use these values."
+    table = build_table(caption, ("components", "assumption"), rows)
     yield Section("Assumptions about the cluster", table, folded=True)
 
 
@@ -258,34 +243,22 @@ def _list_limits(incident: Incident, summary: Summary) -> tuple[Statement, ...]:
 def _describe_clocks(summary: Summary) -> tuple[Block, ...]:
     clocks = sorted(summary.clocks, key=lambda item: (not list(clock_lines([item])), item.clock))
     rows = [(item.clock, offset(item), f"{item.how}: {item.why}") for item in clocks]
-    return (
-        *build_table(
-            "Times in this report are corrected for these offsets.", ("clock", "offset", "basis"), rows
-        ),
-        *(Statement(f"{item}.") for item in summary.contradictions[:MAX_ROWS]),
-    )
+    caption = "Times in this report are corrected for these offsets."
+    table = build_table(caption, ("clock", "offset", "basis"), rows)
+    return *table, *(Statement(f"{item}.") for item in summary.contradictions[:MAX_ROWS])
 
 
 def _describe_files(summary: Summary, impacts: Sequence[Impact]) -> Iterator[Block]:
     unparsed = {file.path: file.not_understood for file in summary.files}
     if summary.silent:
         yield Statement(f"No timestamped log records for {join_names(summary.silent)}.")
-    yield from (
-        Statement(f"Skipped or incomplete: {file.path} {file.why}.")
-        for file in list_unread_files(summary, impacts)
-    )
+    for file in list_unread_files(summary, impacts):
+        yield Statement(f"Skipped or incomplete: {file.path} {file.why}.")
     for path, lines in summary.not_understood.items():
-        yield Statement(
-            f"{path}: {format_count(unparsed[path], 'line')} unparsed",
-            tuple(f"{path}:{line}" for line in lines),
-        )
+        places = tuple(f"{path}:{line}" for line in lines)
+        yield Statement(f"{path}: {format_count(unparsed[path], 'line')} unparsed", places)
     rows = [
-        (
-            file.path,
-            ", ".join(file.formats),
-            f"{file.lines - file.blank:,}",
-            f"{file.not_understood:,}",
-        )
+        (file.path, ", ".join(file.formats), f"{file.lines - file.blank:,}", f"{file.not_understood:,}")
         for file in summary.files
     ]
     yield from build_table("Blank lines are not counted.", ("file", "format", "lines", "unparsed"), rows)

@@ -92,7 +92,9 @@ def collect_facts(
         milestones += tuple(list_stated_milestones(setup, incident.topology, impacts))
     onset = find_onset(summary, milestones)
     is_stated = statement is not None
-    trigger = get_trigger(summary)
+    trigger = None
+    if change := get_trigger(summary):
+        trigger = Statement(f"Likely trigger: {change.text}. {change.undo_note}".strip(), tuple(change.proof))
     impact_start = find_impact_start(impacts)
     clock = _make_clock(summary, milestones, onset)
     return ReportFacts(
@@ -132,12 +134,7 @@ def collect_facts(
         replicas=select_plotted_replicas(summary),
         shifts=tuple(shifts(summary)),
         worst_states=find_worst_states(episode),
-        trigger=Statement(
-            f"Likely trigger: {trigger.text}. {trigger.undo_note}".strip(),
-            tuple(trigger.proof),
-        )
-        if trigger
-        else None,
+        trigger=trigger,
     )
 
 

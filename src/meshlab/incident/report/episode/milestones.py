@@ -169,14 +169,8 @@ def find_impact_end(summary: Summary, impacts: Sequence[Impact]) -> Milestone | 
 def find_onset(summary: Summary, milestones: Sequence[Milestone]) -> float | None:
     """Return the Unix time at which the episode or its impact began, whichever is earlier."""
     if summary.selected.statement:
-        return min(
-            (
-                milestone.time
-                for milestone in milestones
-                if milestone.label in (IMPACT, REPLICA, "Cause", STATED)
-            ),
-            default=None,
-        )
+        labels = (IMPACT, REPLICA, "Cause", STATED)
+        return min((milestone.time for milestone in milestones if milestone.label in labels), default=None)
     if not (start := seconds(summary.selected.start)):
         return None
     return min([start, *(milestone.time for milestone in milestones if milestone.label in (IMPACT, REPLICA))])

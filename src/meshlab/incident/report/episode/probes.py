@@ -101,12 +101,12 @@ def _describe_margin(spare: int) -> str:
 
 
 def _cite_margin(recording: Timeline, margin: QuorumMargin) -> tuple[str, ...]:
-    counts = (
-        series
+    samples = (
+        pair
         for series in recording.series
         if (series.component, series.quantity) == (margin.group, SPARE_VOTERS_SERIES)
+        for pair in zip(series.evidence, series.values, strict=False)
     )
-    samples = (pair for series in counts for pair in zip(series.evidence, series.values, strict=False))
     cited = tuple(location for location, spare in samples if location and spare == margin.spare)
     return cited[:1] or _cite_last_failure(recording, margin.group)
 
@@ -133,18 +133,13 @@ def find_indirect_outages(observed: Timeline, topology: Topology) -> list[str]:
     """
     services = []
     for workload in topology.workloads:
-        outages = [
-            interval
-            for interval in observed.get_intervals(workload.group or workload.name)
-            if not interval.state.serving
-        ]
-        if outages and all(
-            interval.state is State.UNREACHABLE
-            and any(
-                observed.state_at(name, (interval.start + interval.end) / 2) is State.UP
-                for name in workload.machines
-            )
-            for interval in outages
-        ):
+        intervals = observed.get_intervals(workload.group or workload.name)
+        outages = [interval for interval in intervals if not interval.state.serving]
+        if outages and all(_is_indirect(outage, observed, workload.machines) for outage in outages):
             services.append(outages[0].component)
     return services
+
+
+def _is_indirect(outage: Interval, observed: Timeline, machines: Iterable[str]) -> bool:
+    states = (observed.state_at(name, (outage.start + outage.end) / 2) for name in machines)
+    return outage.state is State.UNREACHABLE and State.UP in states

@@ -239,14 +239,11 @@ def _list_repairs(topology: Topology, setup: FindingScenario) -> list[Repair]:
     A fault with a shared cause is no sample of the repair of one.
     """
     common = [fault for faults in setup.shared.values() for fault in faults]
-    failures = (
-        fault
-        for fault in setup.scenario.faults
-        if fault.kind == "fail" and not fault.machine and fault not in common
-    )
+    failures = (fault for fault in setup.scenario.faults if fault.kind == "fail" and not fault.machine)
     return [
         Repair(name, fault.lasts, reliability.repair.mean)
         for fault in failures
+        if fault not in common
         for name in fault.targets
         if math.isfinite(fault.lasts) and name in topology
         if (reliability := getattr(topology[name], "reliability", None))
@@ -271,14 +268,10 @@ def limit_to_episode(incident: Incident, summary: Summary) -> Incident:
 
 def find_trigger(incident: Incident, summary: Summary) -> IncidentFinding | None:
     """Return the finding of the first cause, if the evidence for it is strong enough."""
-    likely = [
-        cause
-        for cause in summary.ranking.causes[:1]
-        if cause.probability >= MIN_SIMULATED_PROBABILITY or cause.confidence != "low"
-    ]
-    if not likely:
+    cause = next(iter(summary.ranking.causes), None)
+    if cause is None or (cause.probability < MIN_SIMULATED_PROBABILITY and cause.confidence == "low"):
         return None
-    return get_first_finding(incident, likely[0]) or _create_stated_finding(likely[0])
+    return get_first_finding(incident, cause) or _create_stated_finding(cause)
 
 
 def _create_stated_finding(cause: Cause) -> IncidentFinding | None:
@@ -355,12 +348,10 @@ def _remove_stated_halts(
     impact: IncidentImpact, topology: Topology, setup: FindingScenario
 ) -> IncidentImpact:
     halted = collect_effects(setup.scenario.faults, topology).halted
-    services = (
-        remove_halted_spans(
-            one, [(setup.zero + at, setup.zero + end) for at, end, _ in halted.get(one.service, ())]
-        )
-        for one in impact.services
-    )
+    services = []
+    for service in impact.services:
+        halts = [(setup.zero + at, setup.zero + end) for at, end, _ in halted.get(service.service, ())]
+        services.append(remove_halted_spans(service, halts))
     return replace(impact, services=tuple(services))
 
 
@@ -389,13 +380,8 @@ def simulate_setup(
         ],
     )
     assumptions = {} if has_spec(incident) else collect_assumptions(topology)
+    repairs = [] if comparison.check.reproduces is False else _list_repairs(topology, setup)
+    value_count = sum(map(len, assumptions.values()))
     return CauseSimulation(
-        topology,
-        setup,
-        conditions,
-        comparison,
-        evaluate,
-        [] if comparison.check.reproduces is False else _list_repairs(topology, setup),
-        tuple(assumptions),
-        sum(map(len, assumptions.values())),
+        topology, setup, conditions, comparison, evaluate, repairs, tuple(assumptions), value_count
     )

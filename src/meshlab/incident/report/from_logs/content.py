@@ -87,10 +87,8 @@ def members(summary: Summary) -> list[Entry]:
     times = Times(summary)
     for group in summary.members:
         voters = group.voters
-        text = (
-            f"{group.group}: {format_count(len(voters), 'voter')} ({', '.join(voters)}), "
-            f"quorum {len(voters) // 2 + 1}"
-        )
+        text = f"{group.group}: {format_count(len(voters), 'voter')} ({', '.join(voters)})"
+        text += f", quorum {len(voters) // 2 + 1}"
         text += f"; learners: {', '.join(group.learners)}" if group.learners else ""
         text += f"; last leader: {group.led_last}" if group.led_last else ""
         entries.append(Entry(text, tuple(group.proof[:2])))
@@ -185,12 +183,10 @@ def shifts(summary: Summary) -> list[Shift]:
 
 def messages(summary: Summary, *, background: bool = False, shown: Iterable[Entry] = ()) -> list[Entry]:
     """Return the selected episode's unusual message templates, or the `background` ones, except those `shown`."""
-    anomalies = summary.selected.anomalies
-    return _templates(
-        summary,
-        [error for error in summary.unexplained if error not in anomalies] if background else anomalies,
-        shown,
-    )
+    errors: Sequence[UnclassifiedError] = summary.selected.anomalies
+    if background:
+        errors = [error for error in summary.unexplained if error not in errors]
+    return _templates(summary, errors, shown)
 
 
 def recent(summary: Summary, shown: Iterable[Entry] = ()) -> list[Entry]:
@@ -220,12 +216,9 @@ def _templates(summary: Summary, errors: Iterable[UnclassifiedError], shown: Ite
 
 def actions(summary: Summary) -> list[Entry]:
     """Return the advice for the first cause as entries. Advice for a resolved episode is marked as such."""
+    advice = list_advice_actions(summary.ranking, is_resolved=bool(summary.selected.resolved))
     return [
-        Entry(
-            action.instruction + (f" ({action.why})" if action.why else ""),
-            commands=action.commands,
-        )
-        for action in list_advice_actions(summary.ranking, is_resolved=bool(summary.selected.resolved))
+        Entry(one.instruction + (f" ({one.why})" if one.why else ""), commands=one.commands) for one in advice
     ]
 
 

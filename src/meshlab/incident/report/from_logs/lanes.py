@@ -55,10 +55,7 @@ def build_lanes(summary: Summary, findings: Sequence[tuple[int, IncidentFinding]
     for name in (*members, *summary.silent):
         marks_by_name.setdefault(name, [])
     result = [
-        Lane(
-            "changes" if name == CHANGES_COMPONENT else name, _get_logged_period(summary, name), tuple(marks)
-        )
-        for name, marks in marks_by_name.items()
+        Lane(name, _get_logged_period(summary, name), tuple(marks)) for name, marks in marks_by_name.items()
     ]
     omitted = len(result) - MAX_LANES
     more = (Lane(f"and {omitted} more", None, ()),) if omitted > 0 else ()

@@ -103,15 +103,19 @@ def _shorten(entry: Entry, quote_length: int = QUOTE_LENGTH) -> Entry:
     return replace(entry, text=excerpt(entry.text, TEXT_LENGTH), evidence=(), quotes=quotes)
 
 
+def _build_item(label: str, text: str, rank: int = _REQUIRED) -> _Item:
+    return _Item(label, _shorten(Entry(text)), rank)
+
+
 def _list_state(summary: Summary) -> Iterator[_Item]:
     yield _Item("state", content.state(summary)[0])
     if summary.cut:
         yield _Item("state", Entry(f"logs: {covered(summary)}"))
     scope = summary.capture.coverage
     for position, gap in enumerate(scope.gaps[:2]):
-        yield _Item("state", _shorten(Entry(f"unknown: {gap}")), 4 * position)
+        yield _build_item("state", f"unknown: {gap}", 4 * position)
     if scope.covered and scope.not_covered:
-        yield _Item("state", _shorten(Entry(f"not checked: {', '.join(scope.not_covered)}")), 2)
+        yield _build_item("state", f"not checked: {', '.join(scope.not_covered)}", 2)
 
 
 def _list_warnings(summary: Summary) -> Iterator[_Item]:
@@ -119,18 +123,14 @@ def _list_warnings(summary: Summary) -> Iterator[_Item]:
     warnings = (*list_zone_warnings(summary), *summary.observer_notes)
     yield from (_Item("warning", Entry(warning)) for warning in warnings)
     for description in summary.unapplied_edits[:1]:
-        yield _Item(
-            "warning", _shorten(Entry(f"saved edits match no episode of these logs ({description})")), 1
-        )
-    unread = [
-        text for text in missing(summary) if not text.endswith("unparsed") and " is identical to " not in text
-    ]
-    unread = [text for text in unread if not text.endswith("is empty")]
+        yield _build_item("warning", f"saved edits match no episode of these logs ({description})", 1)
+    unread = [text for text in missing(summary) if not text.endswith(("unparsed", "is empty"))]
+    unread = [text for text in unread if " is identical to " not in text]
     if unread:
         rest = f" (and {len(unread) - 1} more)" if len(unread) > 1 else ""
-        yield _Item("warning", _shorten(Entry(f"skipped or incomplete: {unread[0]}{rest}")), 3)
+        yield _build_item("warning", f"skipped or incomplete: {unread[0]}{rest}", 3)
     if names := summary.fruitless_files:
-        yield _Item("warning", _shorten(Entry(f"nothing was understood in {summarize_names(names, 3)}")), 1)
+        yield _build_item("warning", f"nothing was understood in {summarize_names(names, 3)}", 1)
 
 
 def _is_minor(summary: Summary) -> bool:
@@ -159,7 +159,7 @@ def _list_cause(summary: Summary) -> Iterator[_Item]:
     for position, quote in enumerate(quotes[1:3]):
         yield _Item(label, _shorten(Entry("", quotes=(quote,))), 1 + 5 * position)
     if cause.confidence in ("medium", "low") and cause.confidence_evidence:
-        yield _Item(label, _shorten(Entry(f"({cause.confidence_evidence[-1]})")), 3)
+        yield _build_item(label, f"({cause.confidence_evidence[-1]})", 3)
 
 
 def _add_logs(summary: Summary, items: Sequence[_Item]) -> list[_Item]:
@@ -213,7 +213,7 @@ def _list_impact(summary: Summary) -> Iterator[_Item]:
         if names := [name for name in summary.selected.components if name not in chains]:
             texts.append(f"errors on {summarize_names(names)}")
     for position, text in enumerate(texts):
-        yield _Item("impact", _shorten(Entry(text)), 2 * position)
+        yield _build_item("impact", text, 2 * position)
 
 
 def _count_objects(labels: Sequence[str]) -> str:
@@ -261,20 +261,16 @@ def _list_others(summary: Summary) -> Iterator[_Item]:
             yield _Item("also", _shorten(entry), 4 + 2 * position)
     episodes = content.other_episodes(summary)
     notable = [
-        index
-        for index, episode in enumerate(summary.episodes)
-        if index != summary.episode and episode.notable
+        index for index, one in enumerate(summary.episodes) if one.notable and index != summary.episode
     ]
     notable.sort(key=lambda index: (summary.episodes[index].resolved is not False, -index))
     for position, index in enumerate(notable[:2]):
-        yield _Item("also", _shorten(Entry(content.episode_line(summary, index))), 2 + 3 * position)
+        yield _build_item("also", content.episode_line(summary, index), 2 + 3 * position)
     if episodes:
         yield _Item("also", Entry(format_count(len(episodes), "other episode")), 1)
     if references := summary.broken_references:
         rest = f" (and {len(references) - 1} more)" if len(references) > 1 else ""
-        yield _Item(
-            "also", _shorten(Entry(f"no client is seen to use it, but {references[0].title}{rest}")), 3
-        )
+        yield _build_item("also", f"no client is seen to use it, but {references[0].title}{rest}", 3)
 
 
 def describe_client_failures(summary: Summary) -> list[Entry]:

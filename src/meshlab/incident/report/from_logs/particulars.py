@@ -72,7 +72,5 @@ def _describe_findings(summary: Summary) -> Iterator[Entry]:
     for finding in numbered(summary).values():
         if (location := tuple(finding.proof[:1])) not in change_locations:
             time_text = ", ".join(filter(None, (times.since(finding) or "time unknown", lasted(finding))))
-            yield Entry(
-                f"{time_text}: {excerpt(finding.text, 160 if location in quoted_locations else 400)}",
-                location,
-            )
+            length = 160 if location in quoted_locations else 400
+            yield Entry(f"{time_text}: {excerpt(finding.text, length)}", location)

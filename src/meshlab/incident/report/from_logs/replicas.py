@@ -31,11 +31,9 @@ class ReplicaOutage(NamedTuple):
         duration_s = round(self.states[-1].end - first.start)
         duration = f"{'' if self.recovery else 'at least '}{format_duration(duration_s)}"
         duration = duration if duration_s else "an unknown time"
-        start = (
-            format_clock(first.start)
-            if format_clock and first.is_dated
-            else format_time(summary, first, first.start)
-        )
+        start = format_time(summary, first, first.start)
+        if format_clock and first.is_dated:
+            start = format_clock(first.start)
         text = f"{first.replica} was out for {duration} from {start}"
         return f"{text} ({', '.join(parts) if len(parts) > 1 else first.state})"
 

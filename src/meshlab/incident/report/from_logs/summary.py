@@ -151,10 +151,8 @@ def list_zone_warnings(summary: Summary, option: str = "--zone ") -> list[str]:
     ]
     if not names or not re.fullmatch(r"[+-](?!00:00)\d\d:\d\d", zone):
         return warnings
-    return [
-        *warnings,
-        f"Read as UTC, for lack of a time zone: {join_names(names)}. If that is wrong, pass {option}'{zone}'.",
-    ]
+    text = f"Read as UTC, for lack of a time zone: {join_names(names)}."
+    return [*warnings, f"{text} If that is wrong, pass {option}'{zone}'."]
 
 
 def offset(clock: Clock) -> str:
