@@ -159,7 +159,8 @@ def _describe_not_covered(snapshot: Snapshot) -> Iterator[str]:
     services = snapshot.get_records("TalosService")
     if snapshot.get_records("TalosMachine") or services:
         machines = snapshot.get_records("Node") or snapshot.get_records("TalosMachine")
-        if unread := {machine.name for machine in machines} - {service.node for service in services}:
+        checked = {service.node for service in services}
+        if unread := {machine.name for machine in machines} - checked:
             yield f"Talos services on {summarize_names(sorted(unread))}"
 
 

@@ -138,7 +138,8 @@ def detect_false_alerts(evidence: Evidence) -> Iterator[IncidentFinding]:
         scrapes = targets.get(job)
         if _DOWN_ALERT_PATTERN.search(name) and scrapes and all(one.keys.get("low") for one in scrapes):
             text = f"the alert {name} fires although all {len(scrapes)} targets of {job} are up"
-            yield build_finding(FALSE_ALARM_KIND, job, f"{text}: check its expression", [row], row, *scrapes)
+            text += ": check its expression"
+            yield build_finding(FALSE_ALARM_KIND, job, text, [row], row, *scrapes)
 
 
 FALSE_ALARM_KIND = "false-alarm"

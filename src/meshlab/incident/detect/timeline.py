@@ -60,7 +60,15 @@ def build_observed_timeline(
 def _build_event(finding: IncidentFinding, epoch: float) -> Event:
     time = sum(finding.start) / 2 - epoch
     margin_s = _get_uncertainty_s(finding.start)
-    return Event(time, finding.component, finding.text, finding.kind, finding.proof, margin_s, margin_s)
+    return Event(
+        time,
+        finding.component,
+        finding.text,
+        finding.kind,
+        finding.proof,
+        earlier_s=margin_s,
+        later_s=margin_s,
+    )
 
 
 def _get_uncertainty_s(bounds: TimeBounds | None) -> float:

@@ -83,7 +83,8 @@ def diagnose_objects(
         paths = (failure.path for failure in (*group, *affected) if failure.kind == "Service")
         callers = sorted({caller for path in paths for caller in clients.callers.get(path, ())})
         consequent = tuple(sorted(affected, key=_get_order))
-        causes.append(RootCause(name, group, consequent, tuple(callers), finding, is_needed, api_error_at))
+        cause = RootCause(name, group, consequent, tuple(callers), finding)
+        causes.append(replace(cause, is_needed=is_needed, api_error_at=api_error_at))
     names = {failure: name_cause([failure]) for failure in services.unused}
     return ObjectDiagnosis(tuple(sorted(edges, key=_get_order)), tuple(causes), tuple(services.unused), names)
 

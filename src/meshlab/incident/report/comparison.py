@@ -330,7 +330,9 @@ def _observe_replicas(summary: Summary, topology: Topology, zero: float) -> Time
         is_placed = pod in pods.values() and sources.setdefault(pod, interval.replica) == interval.replica
         if is_placed and interval.is_dated and interval.state in states:
             state, cause = states[interval.state], interval.state.value
-            intervals.append(Interval(pod, state, interval.start, interval.end, cause, interval.evidence))
+            intervals.append(
+                Interval(pod, state, interval.start, interval.end, cause, evidence=interval.evidence)
+            )
     return Timeline("observed", 0.0, tuple(intervals)).shifted(-zero)
 
 

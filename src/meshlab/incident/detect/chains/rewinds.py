@@ -93,7 +93,7 @@ def detect_rewinds(evidence: Evidence) -> Iterator[IncidentFinding]:
             during, after = rewind.rows_during, rewind.rows_after
             proof = cite_rows([exit_row, during[0], *after[:1], *during, *unclean_rows])
             component = get_workload_name(evidence, node)
-            yield IncidentFinding(kind, component, text, start, end, State.SYNCING, proof)
+            yield IncidentFinding(kind, component, text, start, end, state=State.SYNCING, proof=proof)
 
 
 def _find_rewinds(rows: Sequence[EvidenceRow]) -> Iterator[_Rewind]:

@@ -119,7 +119,9 @@ def detect_lost_peers_in_metrics(evidence: Evidence) -> Iterator[IncidentFinding
             (last_failure_at - SCRAPE_INTERVAL_S, last_failure_at + SCRAPE_INTERVAL_S) if recovered else None
         )
         proof = cite_rows([failed_scrape, *nearby_events])
-        yield IncidentFinding("peer-lost", failed_scrape.component, text, start, end, State.DEGRADED, proof)
+        yield IncidentFinding(
+            "peer-lost", failed_scrape.component, text, start, end, state=State.DEGRADED, proof=proof
+        )
 
 
 def _has_logged_since(evidence: Evidence, machine: str, peer_loss: EvidenceRow) -> bool:

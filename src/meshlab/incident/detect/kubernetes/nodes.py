@@ -70,7 +70,8 @@ def _report_deletion(evidence: Evidence, machine: str, rows: Sequence[EvidenceRo
         text += " and cannot find its Node"
     fault = "deleted-by-controller" if deleter.startswith(CONTROLLER_USER_PREFIXES) or by_cloud else "deleted"
     registration = registration_pair[0] if registration_pair else None
-    return build_finding(fault, machine, text, rows, *rows, registration, *kubelet_rows[:1])
+    cited_rows = (*rows, registration, *kubelet_rows[:1])
+    return build_finding(fault, machine, text, rows, *cited_rows)
 
 
 def _format_gap(seconds: float) -> str:

@@ -111,8 +111,8 @@ def detect_shutdowns(evidence: Evidence) -> Iterator[IncidentFinding]:
         launches = (row for row in find_launches(evidence) if row.component == name)
         until = next((get_time_bounds(row) for row in launches if measure_gap(final_row, row)[0] > 0), None)
         text = f"{name} is off: its instance was {shutdown.verb}"
-        start = get_time_bounds(final_row)
-        yield IncidentFinding("instance", name, text, start, until, State.DOWN, cite_rows([final_row]))
+        start, proof = get_time_bounds(final_row), cite_rows([final_row])
+        yield IncidentFinding("instance", name, text, start, until, state=State.DOWN, proof=proof)
 
 
 def find_shutdowns(evidence: Evidence) -> list[InstanceShutdown]:
